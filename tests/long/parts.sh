@@ -368,5 +368,13 @@ part_clients() {
 # Installs, upgrades and removes the Debian package and the archive in a fresh Debian.
 part_package() { deploy/package-test ${SHOAL_RELEASE:+"$SHOAL_RELEASE"}; }
 
+# Tests install.ps1 with PowerShell for Linux, and lints the workflows. Needs micromamba.
+part_release() {
+  require_micromamba
+  [ -x "$tools/release/bin/pwsh" ] || micromamba create -y -q -p "$tools/release" -c conda-forge actionlint powershell
+  "$tools/release/bin/actionlint"
+  tests/install-scripts "$tools/release/bin/pwsh"
+}
+
 # Runs the side-by-side benchmark, and writes its results to tests/perf/record.
 part_perf() { tests/perf/side-by-side; }

@@ -13,13 +13,8 @@ pub struct WindowsDrives(pub Option<String>);
 
 impl WindowsDrives {
     pub(crate) fn map_container(&self, host: &mut HostConfig) {
-        // Mutable access would turn a list that is null into an empty one.
-        if !host.binds.is_empty() {
-            host.binds.iter_mut().for_each(|bind| self.map_bind(bind));
-        }
-        if !host.mounts.is_empty() {
-            host.mounts.iter_mut().for_each(|mount| self.map_mount(mount));
-        }
+        host.binds.iter_mut().for_each(|bind| self.map_bind(bind));
+        host.mounts.iter_mut().for_each(|mount| self.map_mount(mount));
     }
 
     pub(crate) fn map_service(&self, spec: &mut ServiceSpec) {

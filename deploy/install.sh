@@ -1,0 +1,214 @@
+#!/bin/sh
+# Installs or upgrades Shoal from a release, on Linux and macOS. `--help` lists the options.
+# The outer braces keep a truncated download from running at all.
+{
+set -eu
+# deploy/release-index fills this in.
+published=''
+
+usage() {
+  cat <<END
+Usage: install.sh [--from URL|FOLDER] [--client] [--prefix FOLDER]
+
+  --from    the release (default: SHOAL_RELEASE_URL, this script's folder, or the URL at which it was published)
+  --client  install only the shoal command; this is the default on macOS
+  --prefix  copy the programs to FOLDER/bin, and set up no service (default without root: ~/.local)
+
+As root on Linux, it installs the distribution's package and starts the daemon.
+END
+}
+
+die() { printf 'install.sh: %s\n' "$*" >&2; exit 1; }
+have() { command -v "$1" >/dev/null 2>&1; }
+
+read_options() {
+  from=${SHOAL_RELEASE_URL:-} client=no prefix=
+  while [ $# -gt 0 ]; do
+    case $1 in
+    --from | --prefix)
+      [ -n "${2:-}" ] || die "$1 needs a value"
+      if [ "$1" = --from ]; then from=$2; else prefix=$2; fi
+      shift
+      ;;
+    --from=?*) from=${1#*=} ;;
+    --prefix=?*) prefix=${1#*=} ;;
+    --client) client=yes ;;
+    -h | --help) usage; exit ;;
+    *) usage >&2; die "unknown argument: $1" ;;
+    esac
+    shift
+  done
+}
+
+find_release() {
+  # In a pipe, $0 is the shell.
+  case $0 in *install.sh)
+    for folder in "$(dirname "$0")" "$(dirname "$0")/../target/package"; do
+      if [ -z "$from" ] && [ -f "$folder/SHA256SUMS" ]; then from=$folder; fi
+    done
+    ;;
+  esac
+  from=${from:-$published}
+  case $from in
+  '') die "could not find a release: name its URL or folder with --from (in a pipe: sh -s -- --from URL)" ;;
+  http://* | https://*)
+    authority=${from#*://}
+    # It would be recorded in a file that every user can read.
+    case ${authority%%/*} in *@*) die "the URL cannot have a user or password: download the release, and name its folder" ;; esac
+    from=${from%/}
+    ;;
+  *)
+    [ -d "${from#file://}" ] || die "$from is neither a folder nor an HTTP or HTTPS URL"
+    from=$(CDPATH='' cd -- "${from#file://}" && pwd)
+    ;;
+  esac
+}
+
+detect_host() {
+  case $(uname -m) in
+  x86_64 | amd64) arch=amd64 rpm_arch=x86_64 ;;
+  aarch64 | arm64) arch=arm64 rpm_arch=aarch64 ;;
+  *) die "Shoal runs on x86-64 and arm64, but this host is $(uname -m)" ;;
+  esac
+  case $(uname -s) in
+  Linux) system=linux ;;
+  Darwin)
+    system=darwin client=yes
+    # A shell under Rosetta reports x86_64.
+    [ "$(sysctl -n hw.optional.arm64 2>/dev/null)" != 1 ] || arch=arm64
+    ;;
+  *) die "this script supports Linux and macOS, not $(uname -s); on Windows, use install.ps1" ;;
+  esac
+}
+
+# download NAME: saves that file of the release in $scratch.
+download() {
+  # S3 reads a plus sign as a space.
+  url=$from/$(echo "$1" | sed 's/+/%2B/g')
+  if [ "${from#/}" != "$from" ]; then
+    cp "$from/$1" "$scratch/$1"
+  elif have curl; then
+    curl -fsSL --proto-redir "=https,${from%%:*}" --connect-timeout 30 --speed-time 60 --retry 2 -o "$scratch/$1" "$url"
+  elif have wget; then
+    wget -q -O "$scratch/$1" "$url"
+  else
+    die "downloading needs curl or wget: install one of them"
+  fi || die "could not get $1 from $from: check the address and the connection"
+}
+
+# listed PATTERN: prints the checksum and name of each matching file. A name with a path never matches.
+listed() { tr -d '\r' <"$scratch/SHA256SUMS" | sed -n 's/^\([0-9a-f]\{64\}\) [ *]\([A-Za-z0-9._+~-]*\)$/\1 \2/p' | grep " $1\$"; }
+
+# fetch PATTERN WHAT: downloads and verifies one file, and sets $file to its path.
+fetch() {
+  entry=$(listed "$1") || die "SHA256SUMS of $from lists no $2 for $system on $arch"
+  [ "$(echo "$entry" | wc -l)" -eq 1 ] || die "SHA256SUMS of $from lists several versions: keep one release in a folder"
+  name=${entry#* }
+  file=$scratch/$name
+  echo "Fetching $name"
+  download "$name"
+  found=$(if have sha256sum; then sha256sum; else shasum -a 256; fi <"$file") || die "verifying needs sha256sum or shasum"
+  [ "${found%% *}" = "${entry% *}" ] ||
+    die "wrong checksum of $name: it is ${found%% *}, but SHA256SUMS has ${entry% *}. Nothing was installed; download or build the release again"
+}
+
+# unpack PROGRAM: unpacks $file into $staged and tries that program. It is in the prefix, because /tmp may forbid execution.
+unpack() {
+  { mkdir -p "$prefix" && staged=$(mktemp -d "$prefix/.shoal-install.XXXXXX"); } ||
+    die "could not write to $prefix: use sudo, or name another folder with --prefix"
+  tar -xzof "$file" -C "$staged" --strip-components 1 || die "could not unpack $name into $prefix"
+  "$staged/bin/$1" --version >/dev/null ||
+    die "$1 of $name does not run on this host, so nothing was installed; on Linux it needs glibc 2.34 or later"
+}
+
+install_programs() {
+  if [ $client = yes ]; then
+    fetch "shoal_client_.*_${system}_$arch\.tar\.gz" "client archive"
+    unpack shoal
+  else
+    fetch "$archive" archive
+    unpack shoald
+    rm -f "$staged/bin/shoal-switch"
+  fi
+  # A rename leaves running programs intact.
+  (cd "$staged" && find bin share -type f) | while read -r path; do
+    [ -d "$prefix/${path%/*}" ] || mkdir -p "$prefix/${path%/*}"
+    mv -f "$staged/$path" "$prefix/$path"
+  done
+}
+
+apt_get() {
+  # needrestart would restart other services.
+  DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get -qq -o DPkg::Lock::Timeout=600 -o Dpkg::Use-Pty=0 \
+    -o Acquire::Retries=0 -o Acquire::http::Timeout=15 --no-remove "$@"
+}
+
+# Keeps the format of an earlier installation. A host without a package mirror gets no recommended packages.
+install_service() {
+  deb="shoal_.*_$arch\.deb" rpm="shoal-.*\.$rpm_arch\.rpm" prefix=/usr
+  [ ! -e /usr/local/share/shoal/files ] || prefix=/usr/local
+  if [ $prefix = /usr ] && have apt-get && listed "$deb" >/dev/null; then
+    fetch "$deb" "Debian package"
+    # apt reads the file as its own user.
+    chmod a+rX "$scratch" "$file"
+    have shoald || apt_get update || true
+    apt_get install "$file" || apt_get install --no-install-recommends "$file"
+  elif [ $prefix = /usr ] && have dnf && listed "$rpm" >/dev/null; then
+    fetch "$rpm" rpm
+    { ! have shoald && dnf -y install "$file"; } || rpm --upgrade --replacepkgs "$file"
+  else
+    [ ! -e /usr/bin/shoald ] || die "Shoal was installed as a package, but SHA256SUMS of $from lists none for this host"
+    prefix=/usr/local
+    fetch "$archive" "package or archive"
+    unpack shoald
+    sh "$staged/install.sh"
+  fi || die "could not install $name: fix the error above, and run this script again"
+}
+
+report() {
+  version=$("$prefix/bin/shoal" --version)
+  echo "Installed $version, in $prefix/bin."
+  case :$PATH: in
+  *":$prefix/bin:"*) cmp -s "$(command -v shoal)" "$prefix/bin/shoal" || echo "Warning: $(command -v shoal) comes first in PATH." ;;
+  *) echo "Add this line to your shell's profile: export PATH=\"$prefix/bin:\$PATH\"" ;;
+  esac
+  if [ $client = yes ]; then
+    echo "Next: 'shoal swarm up HOST...' turns servers into a cluster, and 'shoal machine start' runs a local engine."
+  elif [ "$service" = no ]; then
+    echo "No daemon was started or restarted. Run 'shoal rootless install' for your own, or this script as root for the system's."
+  elif [ ! -d /run/systemd/system ]; then
+    echo "systemd is not running: start or restart $prefix/bin/shoald yourself."
+  elif systemctl --quiet is-enabled shoald.service && ! systemctl --quiet is-active shoald.service; then
+    die "the daemon is not running: see 'shoal doctor' and 'journalctl -u shoald'"
+  else
+    echo "Next: 'shoal doctor' checks this host."
+  fi
+}
+
+main() {
+  read_options "$@"
+  find_release
+  detect_host
+  umask 022
+  PATH=$PATH:/usr/sbin:/sbin
+  archive="shoal-[0-9].*-linux-$arch\.tar\.gz" staged='' service=no
+  scratch=$(mktemp -d)
+  trap 'rm -rf "$scratch" ${staged:+"$staged"}' EXIT
+  trap 'exit 130' INT TERM HUP
+  download SHA256SUMS
+  [ "$(id -u)" = 0 ] || prefix=${prefix:-$HOME/.local}
+  if [ -z "$prefix" ] && [ $client = no ]; then
+    service=yes
+    install_service
+  else
+    case ${prefix:=/usr/local} in /*) ;; *) prefix=$PWD/$prefix ;; esac
+    install_programs
+  fi
+  # `shoal swarm up` and `shoal machine` take their packages from there.
+  mkdir -p "$prefix/share/shoal"
+  printf '%s\n' "$from" >"$prefix/share/shoal/release-url"
+  report
+}
+
+main "$@" </dev/null
+}
