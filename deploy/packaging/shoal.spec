@@ -54,6 +54,7 @@ fi || echo "shoald did not start: see journalctl -u shoald" >&2
 # docker_stand_in
 [ "$1" = 0 ] || exit 0
 remove_stand_in /usr
+rm -f /usr/share/shoal/release-url
 report_switch
 [ -d /run/systemd/system ] || exit 0
 systemctl disable --quiet --now shoald.service shoald.socket
