@@ -1,8 +1,11 @@
 //! Runs the commands of `docs/start/tutorial.md` and compares the output that the page shows.
 
-use shoal_tests_harness::{Host, World, binary, busybox_tar, docker, run};
+use crate::provision::servers::Servers;
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{Host, binary, busybox_tar, docker, run};
 
 const PAGE: &str = include_str!("../../../../docs/start/tutorial.md");
+const LAPTOP: &str = "laptop$ shoal ";
 
 struct Step {
     node: usize,
@@ -20,6 +23,7 @@ fn steps() -> Vec<Step> {
                 command: command.to_owned(),
                 output: None,
             }),
+            None if line.starts_with(LAPTOP) => {}
             None => steps.last_mut().unwrap().output = Some(line.to_owned()),
         }
     }
@@ -29,14 +33,19 @@ fn steps() -> Vec<Step> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_tutorial_works_as_written() {
-    follow(World::new(), &format!("'{}'", docker()));
+    let servers = Servers::new(3);
+    servers.release("target/package", env!("CARGO_PKG_VERSION"), "");
+    for line in PAGE.lines().filter_map(|line| line.trim().strip_prefix(LAPTOP)) {
+        servers.shoal(&line.replace("@node", "@host"));
+    }
+    follow(&servers.hosts, &format!("'{}'", docker()));
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_tutorial_works_with_the_package_alone() {
-    let world = World::new();
-    let bin = world.dir().join("bin");
+    let cluster = Cluster::form(3, 0);
+    let bin = cluster.world.dir().join("bin");
     std::fs::create_dir(&bin).unwrap();
     std::fs::write(
         bin.join("docker"),
@@ -48,23 +57,20 @@ fn the_tutorial_works_with_the_package_alone() {
         std::os::unix::fs::symlink(&program, bin.join(program.file_name().unwrap())).unwrap();
     }
     follow(
-        world,
+        &cluster.hosts,
         &format!("env PATH='{0}' /bin/sh '{0}/docker'", bin.display()),
     );
 }
 
-/// `docker` is the shell command that the page's `docker` runs.
-fn follow(mut world: World, docker: &str) {
-    let mut hosts: Vec<Host> = (0..3).map(|_| world.host()).collect();
-    hosts.iter_mut().for_each(Host::start);
+/// Runs the nodes' steps. `docker` is the shell command that the page's `docker` runs.
+fn follow(hosts: &[Host], docker: &str) {
     // Stands in for the pull of the base image.
     hosts[0].docker_ok(&["import", &busybox_tar().display().to_string(), "busybox"]);
 
     let steps = steps();
     assert!(steps.iter().filter(|step| step.output.is_some()).count() >= 5);
-    let mut token = String::new();
     for step in steps {
-        let mut command = step.command.replace("TOKEN", &token);
+        let mut command = step.command;
         for (index, host) in hosts.iter().enumerate() {
             command = command.replace(&format!("10.0.0.{}", index + 1), &host.address);
         }
@@ -85,9 +91,6 @@ fn follow(mut world: World, docker: &str) {
         );
         if let Some(expected) = step.output {
             assert_eq!(output.trim(), expected, "{command}");
-        }
-        if command.contains("join-token") {
-            token = output.trim().to_owned();
         }
     }
 }

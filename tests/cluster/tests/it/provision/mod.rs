@@ -1,4 +1,4 @@
 //! The commands that install Shoal over ssh. `tests/hosts` runs them with real packages and systemd.
 
-mod servers;
+pub mod servers;
 mod up;
