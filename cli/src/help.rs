@@ -27,7 +27,7 @@ const TOPICS: [(&str, &str); 6] = [
     ),
     (
         "System",
-        "system info version context doctor events audit inspect completion help",
+        "system machine info version context doctor events audit inspect completion help",
     ),
 ];
 
@@ -67,6 +67,9 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("ingress logs", &["ingress logs --node node2 --tail 20 --follow"]),
     ("notify add", &["notify add team https://hooks.slack.com/services/T0/B0/TOKEN", "notify add --format ntfy phone -"]),
     ("notify test", &["notify test team"]),
+    ("machine start", &["machine start", "machine start --cpus 6 --memory 8g", "machine start --from target/package"]),
+    ("machine shell", &["machine shell", "machine shell df -h"]),
+    ("machine rm", &["machine rm", "machine rm --keep-data"]),
     ("kubernetes up", &["kubernetes up --dry-run", "kubernetes up", "kubernetes up --image-repository registry.example/kubernetes"]),
     ("kubernetes status", &["kubernetes status --format {{.State}}"]),
     ("kubernetes down", &["kubernetes down --keep-images"]),

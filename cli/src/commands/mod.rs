@@ -11,6 +11,7 @@ mod ingress;
 mod key_file;
 mod kubernetes;
 mod login;
+mod machine;
 mod network;
 mod node;
 mod notify;
@@ -43,6 +44,7 @@ pub fn all() -> &'static [Leaf] {
         all.push(build::leaf());
         all.extend(context::leaves());
         all.extend(login::leaves());
+        all.extend(machine::leaves());
         all.extend(network::leaves());
         all.extend(volume::leaves());
         all.extend(backup::leaves());
@@ -76,6 +78,7 @@ pub fn noun(name: &str) -> &'static str {
         "volume" => "Manage volumes",
         "backup" => "Back up volumes and the cluster on a schedule, and restore them",
         "target" => "Manage the buckets and directories that hold backups",
+        "machine" => "Run an engine in a virtual machine on this computer (experimental)",
         "plugin" => "Manage plugins",
         "kubernetes" => "Run a local Kubernetes cluster",
         "checkpoint" => "Manage checkpoints",

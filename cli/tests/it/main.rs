@@ -1,6 +1,7 @@
 //! The translation of stacks against a real Compose, which has the specification's schema built in.
 
 mod contexts;
+mod machine;
 mod parity;
 
 use serde_json::{Value as Json, json};

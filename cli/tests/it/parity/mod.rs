@@ -3,7 +3,7 @@
 
 mod canonical;
 mod flags;
-mod mock;
+pub mod mock;
 
 use flags::{docker_flags, flag_name};
 use mock::{Mock, docker, shoal};
