@@ -6,7 +6,7 @@ use crate::{commands, compat, help, settings};
 use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use shoal_api_client::{Client, Context, Target, TlsFiles, context_in_use, resolve};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// What only Docker's own command line does. It talks to the same daemon.
 const DOCKER_ONLY: [&str; 4] = ["builder", "buildx", "compose", "manifest"];
@@ -48,7 +48,7 @@ pub fn command() -> Command {
             one(
                 "host",
                 "list",
-                "Address of the daemon: unix://PATH, tcp://HOST:PORT or ssh://USER@HOST",
+                "Address of the daemon: unix://PATH, npipe:////./pipe/NAME, tcp://HOST:PORT or ssh://USER@HOST",
             )
             .short('H'),
         )
@@ -171,7 +171,7 @@ fn target(matches: &ArgMatches, context: Option<&str>) -> Result<Target> {
             let dir = env("DOCKER_CERT_PATH")
                 .filter(|d| !d.is_empty())
                 .map(PathBuf::from)
-                .unwrap_or_else(|| Path::new(&env("HOME").unwrap_or_default()).join(".docker"));
+                .unwrap_or_else(|| shoal_cli_platform::home().unwrap_or_default().join(".docker"));
             let found = TlsFiles::in_dir(&dir, verify);
             TlsFiles {
                 ca: path("tlscacert").or(found.ca),

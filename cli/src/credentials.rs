@@ -201,7 +201,8 @@ fn from_helper(helper: &str, registry: &str) -> Option<Credentials> {
 }
 
 fn ask(helper: &str, verb: &str, input: &str) -> Result<String> {
-    let mut child = Command::new(helper)
+    let program = shoal_cli_platform::program::find(helper).unwrap_or_else(|| helper.into());
+    let mut child = Command::new(program)
         .arg(verb)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -1,6 +1,6 @@
 //! Exit codes, error messages and interruption by signals.
 
-use tokio::signal::unix::{SignalKind, signal};
+pub use shoal_cli_platform::interruption;
 
 /// An error with its own exit code and message.
 #[derive(Debug)]
@@ -41,17 +41,17 @@ pub fn is_closed_output(error: &anyhow::Error) -> bool {
             .any(|cause| cause.downcast_ref::<std::io::Error>().is_some_and(closed))
 }
 
-/// Waits for Ctrl-C or SIGTERM, and returns the exit code that a shell would show. From its first poll on, these signals
-/// no longer end the process.
-pub async fn interruption() -> u8 {
-    let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
-    let [Ok(mut int), Ok(mut term)] = kinds.map(signal) else {
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = int.recv() => 130,
-        _ = term.recv() => 143,
-    }
+/// Decides by the number at the end of an OS error, since Windows translates the text.
+pub fn names_broken_pipe(message: &str) -> bool {
+    let code = message
+        .rsplit_once("(os error ")
+        .and_then(|(_, rest)| rest.strip_suffix(')')?.parse().ok());
+    code.is_some_and(|code| std::io::Error::from_raw_os_error(code).kind() == std::io::ErrorKind::BrokenPipe)
+}
+
+pub fn is_local_daemon_missing(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(shoal_api_client::Error::Connect { target, .. })
+        if target.starts_with("unix:") || target.starts_with("npipe:"))
 }
 
 #[cfg(test)]

@@ -28,3 +28,18 @@ pub struct Session {
     /// Builds the tree of all commands, for help, completion and manual pages.
     pub root_command: fn() -> Command,
 }
+
+/// Makes the `run` of a command that works on the local Linux host. On other systems `$function` need not exist.
+macro_rules! linux_only {
+    ($function:path) => {
+        |_s, _m| {
+            #[cfg(target_os = "linux")]
+            return Box::pin($function(_s, _m));
+            #[cfg(not(target_os = "linux"))]
+            Box::pin(std::future::ready(Err(anyhow::anyhow!(
+                "this command works only on a Linux host: run it there over ssh, or in `shoal machine shell`"
+            ))))
+        }
+    };
+}
+pub(crate) use linux_only;

@@ -38,6 +38,11 @@ pub fn run() -> ExitCode {
         Err(e) if exit::is_closed_output(&e) => BY_SIGPIPE,
         Err(e) => {
             eprintln!("{}", exit::error_message(&e));
+            if !cfg!(target_os = "linux") && exit::is_local_daemon_missing(&e) {
+                eprintln!(
+                    "Run `shoal machine start` for a local engine, or choose a server with `shoal context use` or -H."
+                );
+            }
             exit::failure_code(&e)
         }
     };
@@ -55,7 +60,8 @@ fn quiet_on_closed_pipes() {
     let others = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         let said = info.payload().downcast_ref::<String>();
-        if said.is_some_and(|text| text.starts_with("failed printing to std") && text.contains("Broken pipe"))
+        if said
+            .is_some_and(|text| text.starts_with("failed printing to std") && exit::names_broken_pipe(text))
         {
             std::process::exit(BY_SIGPIPE.into());
         }

@@ -2,8 +2,8 @@
 
 use crate::system::file::sync_directory;
 pub use crate::system::file::{
-    attributes, create_new, create_private_directory, create_special, lock_directory, set_mode, set_time,
-    symlink,
+    attributes, create_new, create_private_directory, create_special, lock_directory, set_file_mode,
+    set_mode, set_time, symlink,
 };
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -39,8 +39,8 @@ pub struct Attributes {
 #[derive(Clone, Copy)]
 pub enum Special {
     Fifo,
-    Character(u32, u32),
-    Block(u32, u32),
+    Character((u32, u32)),
+    Block((u32, u32)),
 }
 
 /// Replaces a file atomically and durably with a private one.

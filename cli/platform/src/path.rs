@@ -26,9 +26,35 @@ pub fn with_slashes(path: impl Into<PathBuf>) -> PathBuf {
     }
 }
 
+/// Writes a local path as the engine in WSL sees it: `C:\a` is `/mnt/c/a`. On other systems it is unchanged.
+pub fn to_linux(path: impl Into<PathBuf>) -> String {
+    let text = with_slashes(path).to_string_lossy().into_owned();
+    drive_to_mount(&text).filter(|_| cfg!(windows)).unwrap_or(text)
+}
+
+/// Reverses [`to_linux`].
+pub fn from_linux(path: &str) -> PathBuf {
+    mount_to_drive(path)
+        .filter(|_| cfg!(windows))
+        .unwrap_or_else(|| path.into())
+        .into()
+}
+
 /// Checks that one name of a Linux path means an ordinary file of that name here.
 pub fn is_valid_name(name: &str) -> bool {
     !cfg!(windows) || is_valid_on_windows(name)
+}
+
+fn drive_to_mount(path: &str) -> Option<String> {
+    let (drive, rest) = path.split_once(":/")?;
+    let drive = drive.parse().ok().filter(char::is_ascii_alphabetic)?;
+    Some(format!("/mnt/{}/{rest}", drive.to_ascii_lowercase()))
+}
+
+fn mount_to_drive(path: &str) -> Option<String> {
+    let (drive, rest) = path.strip_prefix("/mnt/")?.split_once('/')?;
+    let drive = drive.parse().ok().filter(char::is_ascii_lowercase)?;
+    Some(format!("{}:/{rest}", drive.to_ascii_uppercase()))
 }
 
 fn without_verbatim_prefix(path: &str) -> Option<String> {
@@ -78,6 +104,15 @@ mod tests {
         }
         for name in ["a", ".env", "a b.txt", "null", "com", "com10", "a.con", "größe"] {
             assert!(is_valid_on_windows(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn only_drives_map_to_mounts() {
+        assert_eq!(drive_to_mount("C:/a b").unwrap(), "/mnt/c/a b");
+        assert_eq!(mount_to_drive("/mnt/c/a b").unwrap(), "C:/a b");
+        for other in ["nas:/a", "/mnt/data/a", "//nas/a", "./a", ""] {
+            assert_eq!(drive_to_mount(other).or(mount_to_drive(other)), None);
         }
     }
 

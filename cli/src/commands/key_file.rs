@@ -3,23 +3,19 @@
 use anyhow::{Context, Result, anyhow};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use rustix::rand::{GetRandomFlags, getrandom};
-use shoal_node_os::file;
+use shoal_cli_platform::file;
 use std::path::Path;
 
 /// Fits a bundle of CA certificates.
 const BYTES_MAX: u64 = 1 << 20;
 
-pub fn generate() -> Result<String> {
-    let mut key = [0; 32];
-    // The kernel fills up to 256 bytes in one call.
-    getrandom(&mut key, GetRandomFlags::empty()).context("could not generate a key")?;
-    Ok(STANDARD.encode(key))
+pub fn generate() -> String {
+    STANDARD.encode(rand::random::<[u8; 32]>())
 }
 
 /// The key is on disk when this returns.
 pub fn create(name: &str, key: &str) -> Result<()> {
-    file::create(&std::path::absolute(name)?, format!("{key}\n").as_bytes(), 0o600)
+    file::replace(Path::new(name), format!("{key}\n").as_bytes())
         .with_context(|| format!("could not create {name}"))
 }
 
@@ -41,7 +37,7 @@ mod tests {
     fn a_key_survives_an_editor() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key");
-        let (name, key) = (path.to_str().unwrap(), generate().unwrap());
+        let (name, key) = (path.to_str().unwrap(), generate());
         create(name, &key).unwrap();
         assert_eq!(read("key", name).unwrap(), key);
         std::fs::write(name, format!("\u{feff}{key} \t\r\n\r\n")).unwrap();

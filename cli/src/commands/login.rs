@@ -1,5 +1,6 @@
 //! `login` and `logout`.
 
+use crate::commands::values::read_text;
 use crate::credentials::{self, Credentials};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
@@ -8,7 +9,7 @@ use crate::terminal::hidden_line;
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgMatches};
 use serde_json::{Value as Json, json};
-use std::io::{BufRead, IsTerminal, Read, Write};
+use std::io::{BufRead, IsTerminal, Write};
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -102,8 +103,7 @@ fn asked(m: &ArgMatches, registry: &str) -> Result<Credentials> {
             password.to_owned()
         }
         None if from_stdin => {
-            let mut all = String::new();
-            std::io::stdin().take(1 << 20).read_to_string(&mut all)?;
+            let all = read_text(std::io::stdin()).context("could not read the password")?;
             all.trim_end_matches(['\r', '\n']).to_owned()
         }
         None if terminal => hidden_line("Password: ").context("could not read the password")?,

@@ -1,5 +1,6 @@
 //! `shoal trust`: the policy that decides which images may run.
 
+use crate::commands::values::read_text;
 use crate::format::align_to;
 use crate::leaf::{Leaf, Session};
 use crate::parse::{given, list, many, name, one, required, text, warn_ignored};
@@ -97,8 +98,8 @@ pub fn refuse_content_trust(path: &[&str], m: &ArgMatches) -> Result<()> {
 
 fn read(path: &str, m: &ArgMatches) -> Result<Json> {
     let text = match path {
-        "-" => std::io::read_to_string(std::io::stdin()),
-        path => std::fs::read_to_string(path),
+        "-" => read_text(std::io::stdin()),
+        path => std::fs::File::open(path).and_then(read_text),
     };
     let text = text.with_context(|| format!("could not read {path}"))?;
     let mut policy: Json = serde_json::from_str(&text).with_context(|| format!("invalid JSON in {path}"))?;
@@ -109,7 +110,9 @@ fn read(path: &str, m: &ArgMatches) -> Result<Json> {
         let (name, file) = key
             .split_once('=')
             .with_context(|| format!("invalid --key {key:?}: expected NAME=FILE"))?;
-        let pem = std::fs::read_to_string(file).with_context(|| format!("could not read {file}"))?;
+        let pem = std::fs::File::open(file)
+            .and_then(read_text)
+            .with_context(|| format!("could not read {file}"))?;
         if pem.contains("PRIVATE KEY") {
             bail!("{file} contains a private key; give the public key");
         }

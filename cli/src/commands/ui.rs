@@ -2,15 +2,14 @@
 
 use crate::leaf::{Leaf, Session};
 use crate::parse::{bare, number, one};
-use crate::settings;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use futures_util::StreamExt;
 use shoal_api_client::{Body, Client, query};
 use shoal_api_types::dashboard::{Link, LinkRequest};
+use shoal_cli_platform::program::open_browser;
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -115,26 +114,9 @@ async fn create_first_link(client: &Client, origin: &str) -> Result<String> {
     }
 }
 
-/// A failure is not reported: the link is printed anyway.
-fn open_browser(link: &str) {
-    let has_display = ["DISPLAY", "WAYLAND_DISPLAY"]
-        .into_iter()
-        .any(|name| settings::env(name).is_some());
-    if has_display {
-        let mut command = tokio::process::Command::new("xdg-open");
-        command
-            .arg(link)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        // In its own process group, so that Ctrl-C does not end the browser.
-        let _ = command.process_group(0).spawn();
-    }
-}
-
 async fn print_links_on_enter(client: &Client, origin: &str) -> Infallible {
     // Only in a terminal's foreground: reading would stop a background job.
-    if rustix::termios::tcgetpgrp(std::io::stdin()) == Ok(rustix::process::getpgrp()) {
+    if shoal_cli_platform::terminal::is_foreground() {
         eprintln!("Press Enter for a new link, or Ctrl-C to stop.");
         let mut lines = BufReader::new(tokio::io::stdin()).lines();
         while let Ok(Some(_)) = lines.next_line().await {

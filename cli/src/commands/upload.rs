@@ -4,11 +4,12 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use futures_util::stream;
 use shoal_api_client::Body;
+use shoal_cli_platform::file::attributes;
+use shoal_cli_platform::path::with_slashes;
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Read, Write};
 use std::mem::ManuallyDrop;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -139,18 +140,21 @@ impl<'a> Archive<'a> {
     }
 
     fn append(&mut self, path: &Path, name: &Path, found: &Metadata) -> io::Result<()> {
-        let kind = found.file_type();
-        if kind.is_socket() {
+        let (kind, attributes) = (found.file_type(), attributes(found));
+        if attributes.is_socket {
             // tar has no type for one.
             return Ok(());
         }
         let mut header = Header::new_gnu();
-        header.set_metadata(found);
+        // The complete mode fails on Windows for a time before 1970.
+        header.set_metadata_in_mode(found, tar::HeaderMode::Deterministic);
+        header.set_mode(attributes.mode);
+        header.set_uid(attributes.owner.0.into());
+        header.set_gid(attributes.owner.1.into());
         // Whole seconds, no user's or group's name: as docker writes it.
-        header.set_mtime(u64::try_from(found.mtime()).unwrap_or(0));
+        header.set_mtime(u64::try_from(attributes.modified.0).unwrap_or(0));
         header.set_size(0);
-        if found.nlink() > 1 && !found.is_dir() {
-            let key = (found.dev(), found.ino());
+        if let Some(key) = attributes.hard_link {
             if let Some(first) = self.links.get(&key) {
                 header.set_entry_type(EntryType::Link);
                 return self.tar.append_link(&mut header, name, first);
@@ -158,7 +162,9 @@ impl<'a> Archive<'a> {
             self.links.insert(key, name.to_owned());
         }
         if kind.is_symlink() {
-            return self.tar.append_link(&mut header, name, fs::read_link(path)?);
+            return self
+                .tar
+                .append_link(&mut header, name, with_slashes(fs::read_link(path)?));
         }
         if kind.is_file() {
             header.set_size(found.len());
@@ -170,7 +176,8 @@ impl<'a> Archive<'a> {
     }
 }
 
-/// Visits a tree in the order of its names, with each path and its part below `top`. A directory is read if `visit` returns true.
+/// Visits a tree in the order of its names, with each path and its part below `top`, which has `/` as its separator.
+/// A directory is read if `visit` returns true.
 pub fn walk(top: &Path, mut visit: impl FnMut(&Path, &Path, &Metadata) -> Result<bool>) -> Result<()> {
     let mut todo = vec![(top.to_owned(), PathBuf::new())];
     while let Some((path, below)) = todo.pop() {
@@ -180,7 +187,12 @@ pub fn walk(top: &Path, mut visit: impl FnMut(&Path, &Path, &Metadata) -> Result
                 fs::read_dir(&path).and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
             let mut names: Vec<_> = names.with_context(|| format!("open {}", path.display()))?;
             names.sort();
-            todo.extend(names.iter().rev().map(|name| (path.join(name), below.join(name))));
+            todo.extend(
+                names
+                    .iter()
+                    .rev()
+                    .map(|name| (path.join(name), with_slashes(below.join(name)))),
+            );
         }
     }
     Ok(())

@@ -4,6 +4,7 @@ use crate::format::bytes_of;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value as Json, json};
 use shoal_api_types::go::parse_bool;
+use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::{Component, PathBuf};
 
@@ -62,6 +63,16 @@ pub fn extra_host(entry: &str) -> Result<(&str, &str)> {
         "invalid host {entry:?}: use NAME:ADDRESS, with an IP address or host-gateway"
     );
     Ok((name, address))
+}
+
+/// Reads text as editors and PowerShell write it, perhaps with a byte order mark or in UTF-16.
+pub fn read_text(from: impl Read) -> io::Result<String> {
+    const BYTES_MAX: u64 = 16 << 20;
+    let mut bytes = Vec::new();
+    if from.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    Ok(shoal_api_types::text::decode(bytes)?)
 }
 
 /// Resolves a path against this client's directory, which the daemon does not know.

@@ -21,3 +21,7 @@ pub fn confirm_if_interactive(question: &str) -> Result<()> {
     );
     Ok(())
 }
+
+pub fn is_terminal() -> bool {
+    std::io::stdin().is_terminal()
+}

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use shoal_api_client::Duplex;
+use shoal_cli_platform::terminal::{Output, copy_input};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 /// Copies standard input to the stream (if `input`), the stream to standard output and error, until the stream ends.
@@ -10,7 +11,7 @@ pub async fn join(stream: Box<dyn Duplex>, input: bool, raw: bool) -> Result<()>
     let (read, mut write) = tokio::io::split(stream);
     let typing = tokio::spawn(async move {
         if input {
-            let _ = tokio::io::copy(&mut tokio::io::stdin(), &mut write).await;
+            let _ = copy_input(&mut write).await;
             // Half-closed: the process sees the end of its input, its output still comes.
             let _ = write.shutdown().await;
         } else {
@@ -27,8 +28,8 @@ pub async fn join(stream: Box<dyn Duplex>, input: bool, raw: bool) -> Result<()>
     result
 }
 
-async fn passthrough(mut read: impl AsyncRead + Unpin) -> Result<()> {
-    let mut out = tokio::io::stdout();
+pub async fn passthrough(mut read: impl AsyncRead + Unpin) -> Result<()> {
+    let mut out = Output::stdout();
     let mut buffer = vec![0; 32 << 10];
     loop {
         let n = read.read(&mut buffer).await?;
@@ -42,7 +43,7 @@ async fn passthrough(mut read: impl AsyncRead + Unpin) -> Result<()> {
 
 /// Splits Docker's frames: one byte of stream number, three zeros, a big-endian length, then that many bytes.
 pub async fn demultiplex(mut read: impl AsyncRead + Unpin) -> Result<()> {
-    let (mut out, mut err) = (tokio::io::stdout(), tokio::io::stderr());
+    let (mut out, mut err) = (Output::stdout(), Output::stderr());
     let mut head = [0; 8];
     let mut buffer = vec![0; 32 << 10];
     loop {

@@ -3,8 +3,7 @@
 pub mod colour;
 mod confirm;
 mod join;
-mod raw;
 
-pub use confirm::{confirm, confirm_if_interactive};
-pub use join::{demultiplex, join};
-pub use raw::{Raw, hidden_line, is_terminal, size};
+pub use confirm::{confirm, confirm_if_interactive, is_terminal};
+pub use join::{demultiplex, join, passthrough};
+pub use shoal_cli_platform::terminal::{Output, Raw, hidden_line, size};

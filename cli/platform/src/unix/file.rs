@@ -38,8 +38,8 @@ pub fn create_special(path: &Path, kind: Special, mode: u32) -> io::Result<()> {
     use rustix::fs::{FileType, Mode, makedev, mknodat};
     let (kind, device) = match kind {
         Special::Fifo => (FileType::Fifo, 0),
-        Special::Character(major, minor) => (FileType::CharacterDevice, makedev(major, minor)),
-        Special::Block(major, minor) => (FileType::BlockDevice, makedev(major, minor)),
+        Special::Character((major, minor)) => (FileType::CharacterDevice, makedev(major, minor)),
+        Special::Block((major, minor)) => (FileType::BlockDevice, makedev(major, minor)),
     };
     Ok(mknodat(CWD, path, kind, Mode::from_raw_mode(mode), device)?)
 }
@@ -51,6 +51,10 @@ pub fn create_special(_: &Path, _: Special, _: u32) -> io::Result<()> {
 
 pub fn symlink(target: &str, path: &Path) -> io::Result<()> {
     std::os::unix::fs::symlink(target, path)
+}
+
+pub fn set_file_mode(file: &File, mode: u32) -> io::Result<()> {
+    file.set_permissions(Permissions::from_mode(mode))
 }
 
 pub fn set_mode(path: &Path, mode: u32) -> io::Result<()> {

@@ -109,6 +109,10 @@ pub fn symlink(target: &str, path: &Path) -> io::Result<()> {
     }
 }
 
+pub fn set_file_mode(_: &File, _: u32) -> io::Result<()> {
+    Ok(())
+}
+
 pub fn set_mode(_: &Path, _: u32) -> io::Result<()> {
     Ok(())
 }

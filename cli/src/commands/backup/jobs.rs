@@ -11,6 +11,7 @@ use http::{HeaderMap, Method};
 use shoal_api_client::{Body, query};
 use shoal_api_types::backup::{CheckBackups, RestoreBackup, RunBackups};
 use shoal_api_types::message::JsonMessage;
+use shoal_cli_platform::file::Access;
 
 const RUN_HELP: &str = "\
 Backs up services and containers that have the label shoal.backup=TARGET, and then the cluster's state. Each is
@@ -143,13 +144,18 @@ async fn restore(s: &Session, m: &ArgMatches) -> Result<u8> {
     );
     let [name, snapshot, node] = ["name", "snapshot", "node"].map(|id| text(m, id).unwrap_or_default());
     if let Some(output) = text(m, "output") {
-        // A dump holds the whole database.
-        rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
         let path = query(
             &format!("{BACKUPS}/dump"),
             &[("name", name), ("snapshot", snapshot)],
         );
-        let fetched = download(s, &path, Some(output).filter(|output| *output != "-")).await;
+        // A dump holds the whole database.
+        let fetched = download(
+            s,
+            &path,
+            Some(output).filter(|output| *output != "-"),
+            Access::Private,
+        )
+        .await;
         return fetched.with_context(|| format!("could not fetch the dump of {name}"));
     }
     let request = RestoreBackup {

@@ -151,7 +151,7 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
             "target {name} already exists: change it with `shoal backup target update`"
         );
         // The file stays after an error, since the target may have been initialized with it.
-        key_file::create(file, &key_file::generate()?)?;
+        key_file::create(file, &key_file::generate())?;
         eprintln!(
             "Created the recovery key {file}. Keep a copy outside the cluster: nothing can be recovered without it."
         );

@@ -61,8 +61,8 @@ impl Context {
 
     /// `inline` is the text of the Dockerfile, in place of a file.
     pub fn of_folder(source: &str, file: Option<&str>, inline: Option<&str>) -> Result<Context> {
-        let path =
-            fs::canonicalize(source).with_context(|| format!("could not open the context {source}"))?;
+        let path = shoal_cli_platform::path::canonical(source)
+            .with_context(|| format!("could not open the context {source}"))?;
         if !path.is_dir() {
             bail!("the context {source} is not a directory: use --file to specify a Dockerfile");
         }

@@ -6,14 +6,13 @@ use super::session::{Agent, Directory, Layout, Offer, Sink};
 use crate::commands::values::{csv, extra_host};
 use crate::json::JsonExt;
 use crate::parse::*;
-use crate::settings;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ArgMatches;
 use shoal_api_buildkit::control::{CacheOptions, CacheOptionsEntry, Exporter, SolveRequest};
 use shoal_api_types::go::parse_bool;
+use shoal_cli_platform::path::canonical;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Read};
-use std::path::Path;
 
 /// BuildKit's limit.
 const SECRET_BYTES_MAX: u64 = 500 << 10;
@@ -155,7 +154,11 @@ impl Plan {
             .trim_end_matches(":latest");
         let source = if let Some(reference) = source.strip_prefix("oci-layout://") {
             let (tagged, digest) = reference.split_once('@').unwrap_or((reference, ""));
-            let (path, tag) = tagged.rsplit_once(':').unwrap_or((tagged, "latest"));
+            // The colon of a drive letter starts no tag.
+            let (path, tag) = tagged
+                .rsplit_once(':')
+                .filter(|(_, tag)| !tag.contains(['/', '\\']))
+                .unwrap_or((tagged, "latest"));
             let (layout, id) = (Layout::readable(path), self.offer.layouts.len());
             let digest = match digest {
                 "" => layout
@@ -168,7 +171,7 @@ impl Plan {
         } else if source.contains("://") || source.starts_with("git@") {
             source.into()
         } else {
-            let path = Path::new(source).canonicalize().ok().filter(|path| path.is_dir());
+            let path = canonical(source).ok().filter(|path| path.is_dir());
             let path = path.with_context(|| format!("{source} is not a directory"))?;
             // The prefix keeps the name apart from `context` and `dockerfile`.
             self.offer
@@ -217,7 +220,7 @@ impl Plan {
             Some((id, paths)) => (id, paths.to_owned()),
             None => (
                 given,
-                settings::env("SSH_AUTH_SOCK")
+                Agent::default_socket()
                     .context("SSH_AUTH_SOCK is not set: start ssh-agent, or use ID=KEY_FILE")?,
             ),
         };

@@ -116,9 +116,8 @@ impl Screen {
 
 /// Columns and rows that a frame may fill. The last of each is the cursor's.
 fn size() -> (usize, usize) {
-    let known = rustix::termios::tcgetwinsize(stderr())
-        .ok()
-        .filter(|size| size.ws_col > 1 && size.ws_row > 1);
-    let (columns, rows) = known.map_or((80, 24), |size| (size.ws_col, size.ws_row));
+    let known =
+        shoal_cli_platform::terminal::error_size().filter(|(rows, columns)| *columns > 1 && *rows > 1);
+    let (rows, columns) = known.unwrap_or((24, 80));
     (usize::from(columns - 1).min(WIDTH_MAX), usize::from(rows - 1))
 }

@@ -14,7 +14,8 @@ const CONFIG_DIR: &str = "run/secrets/docker";
 /// Edits a create request. Returns the `config.json` that the container needs, if any.
 pub fn add(client: &Client, request: &mut Json) -> Option<Json> {
     let source = match client.target() {
-        Target::Unix(path) => path.display().to_string(),
+        // On macOS the socket is forwarded from a virtual machine.
+        Target::Unix(path) if cfg!(target_os = "linux") => path.display().to_string(),
         Target::Ssh {
             socket: Some(path), ..
         } => path.clone(),

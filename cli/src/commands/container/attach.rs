@@ -44,6 +44,12 @@ async fn attach(s: &Session, m: &ArgMatches) -> Result<u8> {
     if on(m, "sig-proxy") {
         tokio::spawn(super::run::forward_signals(s.client.clone(), id.to_owned()));
     }
+    if tty {
+        tokio::spawn(super::run::follow_size(
+            s.client.clone(),
+            format!("/containers/{id}"),
+        ));
+    }
     let raw = if tty && stdin { Raw::enter() } else { None };
     let result = join(stream, stdin, tty).await;
     drop(raw);

@@ -73,7 +73,7 @@ async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
         .await?;
     let raw = if tty && stdin { Raw::enter() } else { None };
     if tty {
-        super::run::resize(&s.client, &format!("/exec/{id}")).await;
+        tokio::spawn(super::run::follow_size(s.client.clone(), format!("/exec/{id}")));
     }
     let result = join(stream, stdin, tty).await;
     drop(raw);

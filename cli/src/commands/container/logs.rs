@@ -4,7 +4,7 @@ use crate::commands::shared_args;
 use crate::format::duration_of;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
-use crate::terminal::demultiplex;
+use crate::terminal::{demultiplex, passthrough};
 use anyhow::{Result, ensure};
 use clap::{ArgMatches, Command};
 use futures_util::stream::{self, LocalBoxStream};
@@ -89,9 +89,9 @@ pub fn selection(m: &ArgMatches, path: &str) -> String {
 /// Prints the log at `path`, which includes the query.
 pub async fn print(s: &Session, path: &str, tty: bool) -> Result<u8> {
     let (_, stream) = s.client.download(path).await?;
-    let mut reader = StreamReader::new(stream.map_err(std::io::Error::other));
+    let reader = StreamReader::new(stream.map_err(std::io::Error::other));
     if tty {
-        tokio::io::copy(&mut reader, &mut tokio::io::stdout()).await?;
+        passthrough(reader).await?;
     } else {
         demultiplex(reader).await?;
     }

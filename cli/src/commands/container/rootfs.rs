@@ -9,6 +9,7 @@ use http::Method;
 use shoal_api_client::{Body, query};
 use shoal_api_types::container::{ChangeKind, FilesystemChange};
 use shoal_api_types::message::IdResponse;
+use shoal_cli_platform::file::Access;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![export(), diff(), commit()]
@@ -26,7 +27,7 @@ fn export() -> Leaf {
         run: |s, m| {
             Box::pin(async move {
                 let path = format!("/containers/{}/export", required(m, "container")?);
-                download(s, &path, text(m, "output")).await
+                download(s, &path, text(m, "output"), Access::Default).await
             })
         },
     }

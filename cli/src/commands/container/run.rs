@@ -17,7 +17,8 @@ use futures_util::StreamExt;
 use http::{HeaderMap, Method};
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, Client, Duplex, query};
-use tokio::signal::unix::{SignalKind, signal};
+use shoal_cli_platform::Signals;
+use shoal_cli_platform::terminal::Resizes;
 
 pub fn create() -> Leaf {
     Leaf {
@@ -242,7 +243,7 @@ async fn attached(client: &Client, session: Foreground<'_>) -> Result<u8> {
     }
     let raw = if tty { Raw::enter() } else { None };
     let signals = sig_proxy.then(|| tokio::spawn(forward_signals(client.clone(), id.to_owned())));
-    let resizes = tty.then(|| tokio::spawn(follow_size(client.clone(), id.to_owned())));
+    let resizes = tty.then(|| tokio::spawn(follow_size(client.clone(), format!("/containers/{id}"))));
     let result = join(stream, stdin, tty).await;
     let mut body = Vec::new();
     let left = tty && stdin && runs_on(client, id).await;
@@ -284,13 +285,6 @@ fn start_code(message: &str) -> u8 {
     }
 }
 
-/// Gives the terminal of the container or exec at `path` the size of ours. A failure only means that it has ended.
-pub(super) async fn resize(client: &Client, path: &str) {
-    if let Some((rows, columns)) = size() {
-        let _ = client.post(&format!("{path}/resize?h={rows}&w={columns}")).await;
-    }
-}
-
 /// Opens the standard streams of a container.
 pub(super) async fn open_streams(
     client: &Client,
@@ -312,33 +306,27 @@ pub(super) async fn open_streams(
     Ok(client.hijack(&path, Body::Empty).await?.1)
 }
 
-/// Keeps the container's terminal the same size as ours.
-async fn follow_size(client: Client, id: String) {
-    let Ok(mut winch) = signal(SignalKind::window_change()) else {
+/// Keeps the terminal of the container or exec at `path` the same size as ours.
+pub(super) async fn follow_size(client: Client, path: String) {
+    let Ok(mut resizes) = Resizes::watch() else {
         return;
     };
     loop {
-        resize(&client, &format!("/containers/{id}")).await;
-        winch.recv().await;
+        if let Some((rows, columns)) = size() {
+            // A failure only means that it has ended.
+            let _ = client.post(&format!("{path}/resize?h={rows}&w={columns}")).await;
+        }
+        resizes.wait().await;
     }
 }
 
 /// Sends our signals to the container.
 pub(super) async fn forward_signals(client: Client, id: String) {
-    let kinds = [
-        SignalKind::interrupt(),
-        SignalKind::terminate(),
-        SignalKind::hangup(),
-    ];
-    let [Ok(mut int), Ok(mut term), Ok(mut hup)] = kinds.map(signal) else {
+    let Ok(mut signals) = Signals::catch() else {
         return;
     };
     loop {
-        let name = tokio::select! {
-            _ = int.recv() => "INT",
-            _ = term.recv() => "TERM",
-            _ = hup.recv() => "HUP",
-        };
+        let name = signals.receive().await;
         let path = query(&format!("/containers/{id}/kill"), &[("signal", name)]);
         let _ = client.post(&path).await;
     }

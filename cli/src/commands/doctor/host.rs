@@ -2,11 +2,11 @@
 
 use super::daemon;
 use super::processes::{self, entries, is_root, read};
-use crate::commands::kubernetes::programs::Programs;
 use shoal_api_client::Client;
 use shoal_node_core_doctor::{Daemon, Disk, Facts, Firewall, Kernel, Observed, Units};
 use shoal_node_core_host::conditions::Space;
 use shoal_node_core_host::docker_paths;
+use shoal_node_kubernetes::Programs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;

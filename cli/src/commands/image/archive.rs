@@ -10,6 +10,7 @@ use clap::Arg;
 use futures_util::StreamExt;
 use http::HeaderMap;
 use shoal_api_client::{Body, ByteStream, query};
+use shoal_cli_platform::file::{Access, create_new};
 use std::io::IsTerminal;
 use tokio::io::AsyncWriteExt;
 
@@ -55,7 +56,7 @@ pub fn save() -> Leaf {
                     .map(|name| ("names".to_owned(), name));
                 let wanted: Vec<_> = names.chain(platforms(m, "platform")?).collect();
                 let path = with_query("/images/get", &wanted);
-                download(s, &path, text(m, "output")).await
+                download(s, &path, text(m, "output"), Access::Default).await
             })
         },
     }
@@ -103,17 +104,17 @@ pub fn import() -> Leaf {
 }
 
 /// Writes the archive at the API path to a file, or to standard output unless that is a terminal.
-pub async fn download(s: &Session, path: &str, output: Option<&str>) -> Result<u8> {
+pub async fn download(s: &Session, path: &str, output: Option<&str>, access: Access) -> Result<u8> {
     if output.is_none() && std::io::stdout().is_terminal() {
         bail!("cowardly refusing to save to a terminal. Use the -o flag or redirect");
     }
     let (_, tar) = s.client.download(path).await?;
-    file_or_stdout(output, tar).await.map(|()| 0)
+    file_or_stdout(output, access, tar).await.map(|()| 0)
 }
 
-pub async fn file_or_stdout(file: Option<&str>, mut bytes: ByteStream) -> Result<()> {
+pub async fn file_or_stdout(file: Option<&str>, access: Access, mut bytes: ByteStream) -> Result<()> {
     if let Some(file) = file {
-        return whole_file(file, bytes).await;
+        return whole_file(file, access, bytes).await;
     }
     let mut out = tokio::io::stdout();
     while let Some(chunk) = bytes.next().await {
@@ -123,11 +124,13 @@ pub async fn file_or_stdout(file: Option<&str>, mut bytes: ByteStream) -> Result
 }
 
 /// Writes a stream to a file, whole or not at all: an interrupted one leaves no half file under the name.
-async fn whole_file(file: &str, mut tar: ByteStream) -> Result<()> {
+async fn whole_file(file: &str, access: Access, mut tar: ByteStream) -> Result<()> {
     let part = format!("{file}.part");
     let result: Result<()> = async {
-        let mut out = tokio::fs::File::create(&part)
-            .await
+        // An interrupted command may have left one with other permissions.
+        let _ = std::fs::remove_file(&part);
+        let mut out = create_new(part.as_ref(), access)
+            .map(tokio::fs::File::from_std)
             .with_context(|| format!("could not create {part}"))?;
         while let Some(chunk) = tar.next().await {
             out.write_all(&chunk?).await?;

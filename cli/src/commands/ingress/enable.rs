@@ -1,6 +1,7 @@
 //! `ingress enable`.
 
 use super::{routes, status};
+use crate::commands::values::read_text;
 use crate::leaf::{Leaf, Session};
 use crate::parse::{given, list, many, number, on, one, switch, text};
 use anyhow::{Context, Result, ensure};
@@ -116,8 +117,8 @@ fn request(m: &ArgMatches) -> Result<EnableIngress> {
 fn read_ca(path: &str) -> Result<String> {
     let mut pem = String::new();
     if !path.is_empty() {
-        std::fs::File::open(path)
-            .and_then(|file| file.take(CA_BYTES_MAX).read_to_string(&mut pem))
+        pem = std::fs::File::open(path)
+            .and_then(|file| read_text(file.take(CA_BYTES_MAX)))
             .with_context(|| format!("could not read --acme-ca {path}"))?;
         ensure!(
             !pem.is_empty(),

@@ -1,24 +1,9 @@
-//! `kubernetes up`, `status` and `down`: a one-node cluster from the host's kubeadm and kubelet.
-//!
-//! Unlike other commands, these change the host itself. Each change is recorded in [`state::State`] before it is made, so
-//! `down` can undo an `up` that was interrupted anywhere.
+//! `kubernetes up`, `status` and `down`, which `node/kubernetes` carries out.
 
-mod bridge;
-mod daemon;
-mod down;
-mod files;
-mod host;
-mod kubeconfig;
-mod kubelet;
-mod preflight;
-pub(super) mod programs;
-mod state;
-mod status;
-mod step;
-mod supervisor;
-mod up;
+#[cfg(target_os = "linux")]
+mod run;
 
-use crate::leaf::Leaf;
+use crate::leaf::{Leaf, linux_only};
 use crate::parse::{bare, one};
 
 pub fn leaves() -> Vec<Leaf> {
@@ -62,14 +47,14 @@ pub fn leaves() -> Vec<Leaf> {
                     bare("dry-run", "Check the host and list the changes, but make none"),
                 ])
             },
-            run: |s, m| Box::pin(up::run(&s.client, m)),
+            run: linux_only!(run::up),
         },
         Leaf {
             path: &["kubernetes", "status"],
             also: &[],
             about: "Show the health of the local Kubernetes cluster; exits with 1 unless it is running",
             args: |command| command.arg(one("format", "string", "Output format: 'json' or a Go template")),
-            run: |_, m| Box::pin(async move { status::run(m) }),
+            run: linux_only!(run::status),
         },
         Leaf {
             path: &["kubernetes", "down"],
@@ -81,14 +66,14 @@ pub fn leaves() -> Vec<Leaf> {
                     "Keep the control plane's images for the next `up`",
                 ))
             },
-            run: |s, m| Box::pin(down::run(&s.client, m.get_flag("keep-images"))),
+            run: linux_only!(run::down),
         },
         Leaf {
             path: &["kubernetes", "kubelet"],
             also: &[],
             about: "Prepare the pod network and run kubelet; `up` and systemd call this",
             args: |command| command.hide(true),
-            run: |_, _| Box::pin(async { supervisor::run() }),
+            run: linux_only!(run::kubelet),
         },
     ]
 }

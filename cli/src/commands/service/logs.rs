@@ -4,13 +4,14 @@ use crate::commands::container::logs;
 use crate::format::short_id;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::terminal::Output;
 use anyhow::Result;
 use clap::ArgMatches;
 use futures_util::TryStreamExt;
 use shoal_api_client::query;
 use shoal_api_types::swarm::{Node, Service, Task};
 use std::collections::HashMap;
-use std::io::{IsTerminal, Write, stderr, stdout};
+use std::io::{IsTerminal, stdout};
 
 /// Tasks whose prefixes are remembered.
 const PREFIXES_MAX: usize = 10_000;
@@ -88,10 +89,13 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             ]
             .concat();
         }
-        match is_stderr {
-            true => stderr().write_all(&line)?,
-            false => stdout().write_all(&line)?,
-        }
+        let mut out = if is_stderr {
+            Output::stderr()
+        } else {
+            Output::stdout()
+        };
+        out.write_all(&line).await?;
+        out.flush().await?;
     }
     Ok(0)
 }

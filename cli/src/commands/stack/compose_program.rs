@@ -3,27 +3,36 @@
 use crate::json::JsonExt;
 use crate::settings;
 use anyhow::{Result, bail};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use shoal_cli_platform::{home, program};
+use std::path::PathBuf;
 use std::process::Command;
 
-const PLUGIN_PARENTS: [&str; 4] = [
+const PLUGIN_PARENTS: [&str; 5] = [
     "/usr/local/lib/docker",
     "/usr/local/libexec/docker",
     "/usr/lib/docker",
     "/usr/libexec/docker",
+    "/opt/homebrew/lib/docker",
 ];
 
 /// Looks in the docker CLI's plugin directories, then in `PATH`.
 pub fn find() -> Result<PathBuf> {
-    let own = settings::env("DOCKER_CONFIG").or_else(|| Some(settings::env("HOME")? + "/.docker"));
+    let own = settings::env("DOCKER_CONFIG")
+        .map(PathBuf::from)
+        .or_else(|| Some(home()?.join(".docker")));
+    let shared: Vec<PathBuf> = match cfg!(windows) {
+        // Not ProgramData, where any user can create the folder.
+        true => {
+            Vec::from_iter(settings::env("ProgramFiles").map(|folder| PathBuf::from(folder).join("Docker")))
+        }
+        false => PLUGIN_PARENTS.map(PathBuf::from).into(),
+    };
     let config = settings::read().unwrap_or_default();
     let extra = config["cliPluginsExtraDirs"].texts().map(PathBuf::from);
     let usual = own
-        .as_deref()
         .into_iter()
-        .chain(PLUGIN_PARENTS)
-        .map(|parent| Path::new(parent).join("cli-plugins"));
+        .chain(shared)
+        .map(|parent| parent.join("cli-plugins"));
     match extra.chain(usual).find_map(program_in) {
         Some(plugin) => Ok(plugin),
         None => find_in_path(&settings::env("PATH").unwrap_or_default()),
@@ -31,10 +40,7 @@ pub fn find() -> Result<PathBuf> {
 }
 
 fn program_in(dir: PathBuf) -> Option<PathBuf> {
-    let path = dir.join("docker-compose");
-    path.metadata()
-        .is_ok_and(|file| file.is_file() && file.mode() & 0o111 != 0)
-        .then_some(path)
+    program::find_in(&dir, "docker-compose")
 }
 
 /// Here the name may also belong to Compose 1, or to a script that calls `docker compose`.
@@ -48,10 +54,17 @@ fn find_in_path(dirs: &str) -> Result<PathBuf> {
         };
         unusable = format!(" ({} {reason})", path.display());
     }
+    let (user, command) = match std::env::consts::OS {
+        "macos" => ("", "brew install docker-compose"),
+        "windows" => ("", "winget install Docker.DockerCompose"),
+        _ => (
+            " as root",
+            install_command(&std::fs::read_to_string("/etc/os-release").unwrap_or_default()),
+        ),
+    };
     bail!(
-        "could not find Docker Compose 2 or later, which reads the project{unusable}. To install it, run as root:\n\n  {}\n\n\
-         Or run `docker compose config` elsewhere, and pass its output with `-c -`.",
-        install_command(&std::fs::read_to_string("/etc/os-release").unwrap_or_default())
+        "could not find Docker Compose 2 or later, which reads the project{unusable}. To install it, run{user}:\n\n  {command}\n\n\
+         Or run `docker compose config` elsewhere, and pass its output with `-c -`."
     )
 }
 

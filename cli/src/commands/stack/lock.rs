@@ -5,7 +5,6 @@ use crate::exit::interruption;
 use crate::leaf::Session;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ArgMatches;
-use rustix::rand::{GetRandomFlags, getrandom};
 use shoal_api_client::{Client, Error};
 use shoal_api_types::go::percent_encode;
 use shoal_api_types::swarm::{LockAction, STACK_LOCK_LEASE, StackLockRequest};
@@ -32,17 +31,14 @@ pub struct Lock {
 impl Lock {
     /// Waits while another command has it.
     pub async fn take(s: &Session, m: &ArgMatches, stack: &str, command: &str) -> Result<Lock> {
-        let mut token = [0; 16];
-        getrandom(&mut token, GetRandomFlags::empty())?;
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let mut lock = Lock {
             client: s.client.clone(),
             stack: stack.into(),
-            token: format!("{:x}", u128::from_le_bytes(token)),
+            token: format!("{:x}", rand::random::<u128>()),
             holder: format!(
                 "`stack {command}` (process {} on {})",
                 std::process::id(),
-                host.trim()
+                shoal_cli_platform::host_name()
             ),
             is_held: false,
             lost: CancellationToken::new(),

@@ -4,10 +4,12 @@ use crate::parse::{list, text};
 use crate::settings;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::ArgMatches;
+use shoal_cli_platform::file::attributes;
+use shoal_cli_platform::path::{canonical, from_linux, to_linux};
 use shoal_node_core_compose::{DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, NOT_A_FILE, Sources};
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -65,11 +67,18 @@ impl Project {
             );
             compose.input = shoal_api_types::text::decode(bytes).context("could not read standard input")?;
         }
-        let (document, relative) = match Document::parse(&compose.input) {
+        let (mut document, relative) = match Document::parse(&compose.input) {
             Ok(document) if files.len() == 1 && document.is_resolved() => (document, OnceCell::from(None)),
             _ => (compose.load()?, OnceCell::new()),
         };
-        Ok(Project {
+        // The rules for binds, here and on the nodes, know only Linux paths.
+        let mut mapped = BTreeSet::new();
+        document.map_bound_paths(|path| {
+            let linux = to_linux(path);
+            mapped.extend((linux != path).then(|| (path.to_owned(), linux.clone())));
+            linux
+        });
+        let project = Project {
             name: text(m, "name")
                 .or(document.text("name"))
                 .unwrap_or_default()
@@ -79,7 +88,13 @@ impl Project {
             document,
             compose,
             relative,
-        })
+        };
+        for (path, linux) in mapped.iter().filter(|(_, linux)| !project.is_in_project(linux)) {
+            eprintln!(
+                "warning: {path} is outside the project and is not sent: tasks bind their node's {linux}, which is the same folder only in `shoal machine`"
+            );
+        }
+        Ok(project)
     }
 
     /// The source of a bind as the file has it, if that is not absolute.
@@ -92,7 +107,7 @@ impl Project {
         let mut relative = written
             .iter()
             .flat_map(Document::binds)
-            .filter(|(.., source)| !source.starts_with('/'));
+            .filter(|(.., source)| !Path::new(source).has_root());
         let found = relative
             .find(|&(service, target, _)| self.document.binds().any(|bind| bind == (service, target, path)));
         found.map(|(.., source)| source)
@@ -114,8 +129,8 @@ fn directory(m: &ArgMatches, files: &[String]) -> std::io::Result<PathBuf> {
     let here = std::env::current_dir()?;
     let first = files
         .first()
-        .cloned()
-        .or_else(|| Some(settings::env("COMPOSE_FILE")?.split(':').next()?.into()));
+        .map(PathBuf::from)
+        .or_else(|| std::env::split_paths(&settings::env("COMPOSE_FILE")?).next());
     let directory = match (text(m, "project-directory"), first) {
         (Some(given), _) => here.join(given),
         (None, Some(file)) => here.join(file).with_file_name(""),
@@ -125,24 +140,31 @@ fn directory(m: &ArgMatches, files: &[String]) -> std::io::Result<PathBuf> {
             .unwrap_or(&here)
             .into(),
     };
-    Ok(directory.canonicalize().unwrap_or(directory))
+    Ok(canonical(&directory).unwrap_or(directory))
 }
 
 impl Sources for Project {
     fn file(&self, path: &str) -> Result<File, String> {
+        if path == "/dev/null" {
+            return Ok(File {
+                data: Vec::new(),
+                mode: 0o020666,
+                owner: (0, 0),
+            });
+        }
         let read = |path: PathBuf| {
             let found = path.metadata()?;
             // Opening a FIFO would block.
-            if !found.is_file() && path != Path::new("/dev/null") {
+            if !found.is_file() {
                 return Err(std::io::Error::other(NOT_A_FILE));
             }
             Ok(File {
                 data: read_bounded(std::fs::File::open(path)?, FILE_BYTES_MAX)?,
-                mode: found.mode(),
-                owner: (found.uid(), found.gid()),
+                mode: attributes(&found).mode,
+                owner: attributes(&found).owner,
             })
         };
-        read(self.directory.join(path)).map_err(|why| format!("could not read {path}: {why}"))
+        read(self.directory.join(from_linux(path))).map_err(|why| format!("could not read {path}: {why}"))
     }
 
     /// Compose does not print these values, but it can be made to look one up in the project's `.env`.
@@ -169,11 +191,12 @@ impl Sources for Project {
     }
 
     fn is_in_project(&self, path: &str) -> bool {
-        let real = Path::new(path)
+        let real = from_linux(path)
             .ancestors()
-            .find_map(|above| above.canonicalize().ok())
+            .find_map(|above| canonical(above).ok())
             .unwrap_or_default();
-        if !path.starts_with('/') || (self.directory.parent().is_some() && real.starts_with(&self.directory))
+        if !Path::new(path).has_root()
+            || (self.directory.parent().is_some() && real.starts_with(&self.directory))
         {
             return true;
         }

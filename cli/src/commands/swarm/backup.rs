@@ -12,7 +12,7 @@ use clap::ArgMatches;
 use http::{HeaderMap, HeaderValue, Method};
 use serde_json::Value as Json;
 use shoal_api_client::{Body, query};
-use shoal_node_os::file;
+use shoal_cli_platform::file::Access;
 use std::io::IsTerminal;
 use std::path::Path;
 
@@ -71,7 +71,7 @@ async fn save(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     let new_key = match Path::new(key_file).try_exists()? {
         true => None,
-        false => Some(key_file::generate()?),
+        false => Some(key_file::generate()),
     };
     let header = match &new_key {
         Some(key) => header_of(key.as_bytes())?,
@@ -88,11 +88,11 @@ async fn save(s: &Session, m: &ArgMatches) -> Result<u8> {
         Some(output) if Some(&output) == resolved(key_file).as_ref() => Err(anyhow!(
             "refusing to overwrite the key {key_file} with the backup"
         )),
-        _ => file_or_stdout(output, bytes).await,
+        _ => file_or_stdout(output, Access::Default, bytes).await,
     };
     match (new_key, &saved) {
         (None, _) => {}
-        (Some(_), Err(_)) => drop(file::remove(Path::new(key_file))),
+        (Some(_), Err(_)) => drop(std::fs::remove_file(key_file)),
         (Some(_), Ok(())) => eprintln!(
             "Created the key {key_file}. Keep a copy apart from the backups: they cannot be restored without it."
         ),

@@ -1,6 +1,7 @@
 //! `shoal swarm ca`.
 
 use super::spec;
+use crate::commands::values::read_text;
 use crate::format::duration_of;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
@@ -80,7 +81,9 @@ fn external_ca(fields: &str, root: &Json) -> Result<Json> {
 }
 
 fn read(path: &str) -> Result<Json> {
-    let pem = std::fs::read_to_string(path).with_context(|| format!("could not read {path}"))?;
+    let pem = std::fs::File::open(path)
+        .and_then(read_text)
+        .with_context(|| format!("could not read {path}"))?;
     ensure!(pem.contains("-----BEGIN"), "{path} is not in PEM format");
     Ok(pem.into())
 }

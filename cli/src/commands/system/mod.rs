@@ -50,8 +50,8 @@ async fn version(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     .await;
     let ours = json!({
-        "Version": env!("CARGO_PKG_VERSION"), "ApiVersion": client.version(), "Os": std::env::consts::OS,
-        "Arch": if std::env::consts::ARCH == "x86_64" { "amd64" } else { std::env::consts::ARCH },
+        "Version": env!("CARGO_PKG_VERSION"), "ApiVersion": client.version(), "Os": std::env::consts::OS.replace("macos", "darwin"),
+        "Arch": std::env::consts::ARCH.replace("x86_64", "amd64").replace("aarch64", "arm64"),
     });
     if let Some(format) = text(m, "format") {
         let both = json!({"Client": ours, "Server": server.as_ref().ok()});

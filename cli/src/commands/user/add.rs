@@ -9,7 +9,7 @@ use shoal_api_client::{Error, Target, UserCredentials};
 use shoal_api_types::access::Grant;
 use shoal_api_types::durations;
 use shoal_api_types::users::{AddUser, User, canonical_host};
-use shoal_node_os::file::Draft;
+use shoal_cli_platform::file::Draft;
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -185,18 +185,14 @@ fn open_output(path: Option<&str>, user: &str) -> Result<Option<Draft>> {
     if std::fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
         bail!("could not create {path}: it exists and is not a regular file");
     }
-    let draft = std::path::absolute(path).and_then(|path| Draft::unique(&path, 0o600));
-    draft
+    Draft::new(path.as_ref())
         .map(Some)
         .with_context(|| format!("could not create {path}"))
 }
 
 fn write_output(output: Option<Draft>, bytes: &[u8]) -> Result<()> {
     let written = match output {
-        Some(mut draft) => draft
-            .write_all(bytes)
-            .and_then(|()| draft.sync())
-            .and_then(|()| draft.commit()),
+        Some(mut draft) => draft.write_all(bytes).and_then(|()| draft.commit()),
         None => std::io::stdout()
             .write_all(bytes)
             .and_then(|()| std::io::stdout().flush()),

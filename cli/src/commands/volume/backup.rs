@@ -10,6 +10,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use http::Method;
 use shoal_api_client::{Error, query};
+use shoal_cli_platform::file::Access;
 use std::time::Duration;
 
 const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,8 +89,7 @@ async fn run_backup(s: &Session, m: &ArgMatches) -> Result<u8> {
         &[("node", &node), ("live", flag(m, "live"))],
     );
     // The archive holds files that only their owners may read.
-    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-    let backup = async || match download(s, &path, text(m, "output")).await {
+    let backup = async || match download(s, &path, text(m, "output"), Access::Private).await {
         Err(error) => Err(explained(s, &path, volume, error).await),
         done => done,
     };

@@ -87,6 +87,29 @@ impl Document {
         })
     }
 
+    /// Rewrites the sources of binds, and the devices of volumes that bind a folder.
+    pub fn map_bound_paths(&mut self, mut map: impl FnMut(&str) -> String) {
+        fn entries<'a>(root: &'a mut Json, section: &str) -> impl Iterator<Item = &'a mut Json> {
+            let section = root.get_mut(section).and_then(Json::as_object_mut);
+            section.into_iter().flat_map(|entries| entries.values_mut())
+        }
+        let mut rewrite = |path: Option<&mut Json>| {
+            if let Some(Json::String(path)) = path {
+                *path = map(path);
+            }
+        };
+        let mounts = entries(&mut self.root, "services")
+            .filter_map(|service| service.get_mut("volumes")?.as_array_mut());
+        for mount in mounts.flatten().filter(|mount| mount["type"] == "bind") {
+            rewrite(mount.get_mut("source"));
+        }
+        for options in entries(&mut self.root, "volumes").filter_map(|volume| volume.get_mut("driver_opts")) {
+            if options["o"].as_str().is_some_and(|flags| flags.contains("bind")) {
+                rewrite(options.get_mut("device"));
+            }
+        }
+    }
+
     /// The secrets that services name as their certificates, and that the document does not define.
     pub fn missing_certificates(&self) -> Vec<String> {
         let values = self.section("services").flat_map(|(_, service)| {

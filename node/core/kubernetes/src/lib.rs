@@ -1,6 +1,6 @@
 //! The decisions of `shoal kubernetes`: the configuration for kubeadm, the pod network, and the user's kubeconfig.
 //!
-//! Pure: text and values in, text and values out. `cli/src/commands/kubernetes` does the I/O.
+//! Pure: text and values in, text and values out. `node/kubernetes` does the I/O.
 
 pub mod kubeadm;
 pub mod kubeconfig;

@@ -17,11 +17,10 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-provision",
             "cli-provision",
             "node-core-host",
-            "node-core-kubernetes",
+            "node-kubernetes",
             "node-core-plugin",
             "node-core-schedule",
             "node-core-compose",
-            "node-os",
         ],
     ),
     (
@@ -602,4 +601,8 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("tests-interfaces", &["api-types", "cli", "node-core-access"]),
     ("tests-imports", &[]),
     ("cli-platform", &[]),
+    (
+        "node-kubernetes",
+        &["api-client", "api-types", "node-core-kubernetes", "node-os"],
+    ),
 ];

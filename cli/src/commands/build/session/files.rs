@@ -5,11 +5,10 @@ use crate::commands::build::context::Folder;
 use anyhow::{Context, Result, bail};
 use shoal_api_buildkit::files::{Packet, Stat, packet::Type};
 use shoal_api_buildkit::mode::{self, Kind};
+use shoal_cli_platform::file::attributes;
+use shoal_cli_platform::path::{from_bytes, with_slashes};
 use shoal_node_core_build::Patterns;
-use std::ffi::OsStr;
 use std::io::Read;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 #[derive(Clone)]
@@ -62,11 +61,11 @@ impl Directory {
                 .get(request.id as usize)
                 .filter(|entry| mode::kind(entry.mode) == Some(Kind::File));
             let name = match (request.r#type(), entry) {
-                (Type::Req, Some(entry)) => Path::new(OsStr::from_bytes(&entry.path)),
+                (Type::Req, Some(entry)) => from_bytes(&entry.path),
                 (Type::Fin, _) => return call.send(request),
                 _ => bail!("the daemon sent an unexpected packet"),
             };
-            self.send_file(request.id, name, call)
+            self.send_file(request.id, &name, call)
                 .with_context(|| format!("could not send {}", name.display()))?;
         }
         Ok(())
@@ -96,27 +95,24 @@ impl Directory {
 
 fn list_below(folder: &Folder, prefixes: &[PathBuf]) -> Result<Vec<Stat>> {
     let mut entries = Vec::new();
-    let bytes = |path: &Path| path.as_os_str().as_bytes().to_vec().into();
+    let bytes = |path: &Path| path.as_os_str().as_encoded_bytes().to_vec().into();
     folder.visit(prefixes, |path, name, found| {
         let link = if found.is_symlink() {
-            path.read_link()?
+            with_slashes(path.read_link()?)
         } else {
             PathBuf::new()
         };
-        entries.extend((!found.file_type().is_socket()).then(|| {
-            Stat {
-                path: bytes(name),
-                mode: mode::of(found.mode()),
-                size: if found.is_dir() { 0 } else { found.len() as i64 },
-                modified: found
-                    .mtime()
-                    .saturating_mul(1_000_000_000)
-                    .saturating_add(found.mtime_nsec()),
-                link: bytes(&link),
-                device_major: rustix::fs::major(found.rdev()).into(),
-                device_minor: rustix::fs::minor(found.rdev()).into(),
-                ..Stat::default()
-            }
+        let attributes = attributes(found);
+        let (seconds, nanoseconds) = attributes.modified;
+        entries.extend((!attributes.is_socket).then(|| Stat {
+            path: bytes(name),
+            mode: mode::of(attributes.mode),
+            size: if found.is_dir() { 0 } else { found.len() as i64 },
+            modified: seconds.saturating_mul(1_000_000_000).saturating_add(nanoseconds),
+            link: bytes(&link),
+            device_major: attributes.device.0.into(),
+            device_minor: attributes.device.1.into(),
+            ..Stat::default()
         }));
         Ok(())
     })?;

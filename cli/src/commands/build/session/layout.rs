@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value as Json, json};
 use sha2::{Digest, Sha256};
 use shoal_api_buildkit::content::{WriteAction, WriteContentRequest, WriteContentResponse};
-use shoal_node_os::file::{self, Draft};
+use shoal_cli_platform::file::{self, Access, Draft};
 use std::io::Write;
 use std::path::PathBuf;
 use tonic::Status;
@@ -61,8 +61,7 @@ impl Layout {
         );
         let failed = || format!("could not write the index of {}", self.path.display());
         // Builds that share the directory must not drop each other's tags.
-        let directory = std::fs::File::open(&self.path).with_context(failed)?;
-        directory.lock().with_context(failed)?;
+        let _lock = file::lock_directory(&self.path).with_context(failed)?;
         let mut all = self.manifests()?;
         all.retain(|entry| entry["annotations"][TAG] != tag);
         let mut annotations = descriptor["annotations"].as_object().cloned().unwrap_or_default();
@@ -74,7 +73,12 @@ impl Layout {
             ("oci-layout", json!({"imageLayoutVersion": "1.0.0"})),
             ("index.json", index),
         ] {
-            file::replace(&self.path.join(name), content.to_string().as_bytes(), 0o644)
+            Draft::with_access(&self.path.join(name), Access::Default)
+                .and_then(|mut draft| {
+                    draft
+                        .write_all(content.to_string().as_bytes())
+                        .and_then(|()| draft.commit())
+                })
                 .with_context(failed)?;
         }
         Ok(())
@@ -94,10 +98,10 @@ impl Layout {
         let mut message = call.receive()?.context("no blob was sent")?;
         let (digest, mut hash) = (message.expected.clone(), Sha256::new());
         std::fs::create_dir_all(self.path.join(BLOBS))?;
-        let draft = Draft::unique(&self.blob(&digest)?, 0o644)?;
+        let mut draft = Draft::with_access(&self.blob(&digest)?, Access::Default)?;
         loop {
             hash.update(&message.data);
-            draft.file().write_all(&message.data)?;
+            draft.write_all(&message.data)?;
             if message.action() == WriteAction::Commit {
                 break;
             }

@@ -43,7 +43,9 @@ const METHODS: [&str; 6] = [
 /// Serves until the process ends. A broken session fails the build, which reports it.
 pub async fn open(client: &Client, id: &str, offer: Offer) -> Result<()> {
     // The daemon keeps a copy of the directories under this key, and next time requests only changed files.
-    let mut key = Sha256::new_with_prefix(std::fs::read("/etc/machine-id").unwrap_or_default());
+    let mut key = Sha256::new_with_prefix(
+        std::fs::read("/etc/machine-id").unwrap_or_else(|_| shoal_cli_platform::host_name().into()),
+    );
     for directory in offer.directories.values() {
         if let Directory::Disk(path) = directory {
             key.update(path.as_os_str().as_encoded_bytes());

@@ -30,7 +30,6 @@ use shoal_node_core_build::Patterns;
 use std::collections::BTreeMap;
 use std::io::SeekFrom;
 use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
-use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -165,12 +164,13 @@ impl Ssh for Offer {
         request: Request<Streaming<ssh::BytesMessage>>,
     ) -> Reply<BoxStream<ssh::BytesMessage>> {
         let agent = offered(&self.agents, &metadata(&request, "buildkit.ssh.id").concat())?;
-        let (from_agent, mut to_agent) = UnixStream::connect(&agent.socket).await?.into_split();
+        let (from_agent, mut to_agent) = tokio::io::split(agent.connect().await?);
         let mut messages = request.into_inner();
         tokio::spawn(async move {
             while let Ok(Some(message)) = messages.message().await
                 && to_agent.write_all(&message.data).await.is_ok()
             {}
+            let _ = to_agent.shutdown().await;
         });
         let responses = ReaderStream::new(from_agent).map_ok(|data| ssh::BytesMessage { data });
         Ok(Response::new(Box::pin(responses.map_err(Status::from))))

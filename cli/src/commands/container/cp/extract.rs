@@ -2,50 +2,98 @@
 //! link, and nothing leaves the directory.
 
 use super::rename::Destination;
-use anyhow::{Context, Result, bail};
-use rustix::fs::{CWD, FileType, Mode, Timespec, Timestamps, mknodat, utimensat};
-use std::fs::{self, OpenOptions, Permissions};
+use anyhow::{Context, Result, bail, ensure};
+use shoal_cli_platform::file::{self, Access, Special};
+use shoal_cli_platform::path::{canonical, is_valid_name};
+use std::collections::HashMap;
+use std::fs;
 use std::io::{self, Read};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use tar::{Archive, Entry, EntryType};
 
+/// Entries that this system cannot store are reported and skipped, and fail the call once the others are unpacked.
 pub fn extract(source: impl Read, destination: &Destination) -> Result<()> {
     let top = PathBuf::from(&destination.directory);
     let mut archive = Archive::new(source);
     // Set last: they change while directories are filled, and a directory may not be writable to us.
     let mut directories: Vec<(PathBuf, u32, i64)> = Vec::new();
+    let (mut names, mut skipped) = (Names::default(), 0);
     for entry in archive.entries()? {
         let mut entry = entry?;
         let name = destination.name(&String::from_utf8_lossy(&entry.path_bytes()));
-        let path = target_path(&top, &name)?;
-        if let Some(directory) =
-            one(&mut entry, &top, &path, destination).with_context(|| format!("unpack {name}"))?
-        {
-            directories.push(directory);
+        let unpacked = target_path(&top, &name).and_then(|path| {
+            names.claim(&path)?;
+            one(&mut entry, &top, &path, destination).with_context(|| format!("unpack {name}"))
+        });
+        match unpacked {
+            Err(error) if error.downcast_ref().is_some_and(is_unsupported) => {
+                eprintln!("could not create {name:?}: {}", error.root_cause());
+                skipped += 1;
+            }
+            unpacked => directories.extend(unpacked?),
         }
     }
     for (path, mode, mtime) in directories.into_iter().rev() {
         // Replaced by a link since? Then it is not ours to touch.
         if fs::symlink_metadata(&path).is_ok_and(|m| m.is_dir()) {
-            fs::set_permissions(&path, Permissions::from_mode(mode))?;
-            stamp(&path, mtime)?;
+            file::set_mode(&path, mode)?;
+            file::set_time(&path, mtime)?;
         }
     }
+    ensure!(
+        skipped == 0,
+        "skipped {skipped} of the files, which cannot be stored here: save a tar archive to keep them"
+    );
     Ok(())
+}
+
+fn is_unsupported(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::Unsupported
+}
+
+fn unsupported(why: String) -> anyhow::Error {
+    io::Error::new(io::ErrorKind::Unsupported, why).into()
+}
+
+/// The paths so far, by their lower-case form. The file systems of macOS and Windows usually ignore case.
+#[derive(Default)]
+struct Names(HashMap<String, PathBuf>);
+
+impl Names {
+    /// Fails if the path would replace an earlier file that has another name in the archive.
+    fn claim(&mut self, path: &Path) -> Result<()> {
+        if cfg!(target_os = "linux") {
+            return Ok(());
+        }
+        let first = self
+            .0
+            .entry(path.to_string_lossy().to_lowercase())
+            .or_insert_with(|| path.into());
+        match first != path
+            && path.symlink_metadata().is_ok()
+            && canonical(&*first).ok() == canonical(path).ok()
+        {
+            true => Err(unsupported(format!(
+                "its name differs only in case from {}",
+                first.display()
+            ))),
+            false => Ok(()),
+        }
+    }
 }
 
 /// Where an entry goes. Every directory on the way is a directory, made if it is missing.
 fn target_path(top: &Path, name: &str) -> Result<PathBuf> {
     let mut path = top.to_owned();
-    let parts: Vec<_> = Path::new(name)
-        .components()
-        .filter(|c| !matches!(c, Component::CurDir | Component::RootDir))
+    let parts: Vec<_> = name
+        .split('/')
+        .filter(|part| !matches!(*part, "" | "."))
         .collect();
     for (at, part) in parts.iter().enumerate() {
-        let Component::Normal(part) = part else {
-            bail!("invalid entry name {name:?}");
-        };
+        ensure!(*part != "..", "invalid entry name {name:?}");
+        if !is_valid_name(part) {
+            return Err(unsupported(format!("{part:?} is not a valid name on Windows")));
+        }
         path.push(part);
         if at + 1 == parts.len() {
             break;
@@ -97,17 +145,19 @@ fn one(
             return Ok(Some((path.to_owned(), mode, mtime)));
         }
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-            let mut file = OpenOptions::new()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(path)?;
-            io::copy(entry, &mut file)?;
-            file.set_permissions(Permissions::from_mode(mode))?;
+            // Windows sets no mode afterwards, so there the folder decides.
+            let access = if cfg!(windows) {
+                Access::Default
+            } else {
+                Access::Private
+            };
+            let mut created = file::create_new(path, access)?;
+            io::copy(entry, &mut created)?;
+            file::set_file_mode(&created, mode)?;
         }
         EntryType::Symlink => {
             let target = entry.link_name_bytes().unwrap_or_default();
-            std::os::unix::fs::symlink(&*String::from_utf8_lossy(&target), path)?;
+            file::symlink(&String::from_utf8_lossy(&target), path)?;
         }
         EntryType::Link => {
             let target = entry.link_name_bytes().unwrap_or_default();
@@ -119,41 +169,31 @@ fn one(
             return Ok(None);
         }
         EntryType::Fifo | EntryType::Char | EntryType::Block => {
-            let (kind, device) = match kind {
-                EntryType::Fifo => (FileType::Fifo, 0),
-                other => {
-                    let header = entry.header();
-                    let major = header.device_major()?.unwrap_or(0);
-                    let number = rustix::fs::makedev(major, header.device_minor()?.unwrap_or(0));
-                    match other {
-                        EntryType::Char => (FileType::CharacterDevice, number),
-                        _ => (FileType::BlockDevice, number),
-                    }
-                }
+            let header = entry.header();
+            let numbers = || {
+                io::Result::Ok((
+                    header.device_major()?.unwrap_or(0),
+                    header.device_minor()?.unwrap_or(0),
+                ))
             };
-            mknodat(CWD, path, kind, Mode::from_raw_mode(mode), device)?;
+            let special = match kind {
+                EntryType::Fifo => Special::Fifo,
+                EntryType::Char => Special::Character(numbers()?),
+                _ => Special::Block(numbers()?),
+            };
+            match file::create_special(path, special, mode) {
+                // It holds no data.
+                Err(error) if is_unsupported(&error) => {
+                    eprintln!("WARNING: skipped the device or pipe {path:?}");
+                    return Ok(None);
+                }
+                created => created?,
+            }
         }
         _ => return Ok(None),
     }
-    stamp(path, mtime)?;
+    file::set_time(path, mtime)?;
     Ok(None)
-}
-
-fn stamp(path: &Path, mtime: i64) -> Result<()> {
-    let time = Timespec {
-        tv_sec: mtime,
-        tv_nsec: 0,
-    };
-    let times = Timestamps {
-        last_access: time,
-        last_modification: time,
-    };
-    Ok(utimensat(
-        CWD,
-        path,
-        &times,
-        rustix::fs::AtFlags::SYMLINK_NOFOLLOW,
-    )?)
 }
 
 #[cfg(test)]

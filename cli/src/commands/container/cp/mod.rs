@@ -17,10 +17,10 @@ use http::{HeaderMap, Method};
 use rename::{CopyPath, base, clean, directory, prepare};
 use shoal_api_client::{Body, query};
 use shoal_api_types::container::PathStat;
-use std::io::IsTerminal;
-use std::path::Path;
+use shoal_cli_platform::path::with_slashes;
+use std::io::{IsTerminal, Write};
+use std::path::{Component, Path};
 use tokio::io::AsyncWriteExt;
-use tokio::net::unix::pipe;
 
 /// Bits of Go's `os.FileMode`.
 const DIR: u32 = 1 << 31;
@@ -54,10 +54,12 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(0)
 }
 
-/// `CONTAINER:PATH`, or a path of this host: what begins with a slash or a dot.
+/// `CONTAINER:PATH`, or a path of this host: what begins with a slash, a dot or, on Windows, a drive.
 fn split(text: &str) -> (Option<&str>, &str) {
     match text.split_once(':') {
-        Some((container, path)) if !text.starts_with(['/', '.']) => (Some(container), path),
+        Some((container, path)) if !text.starts_with(['/', '.']) && !Path::new(text).has_root() => {
+            (Some(container), path)
+        }
         _ => (None, text),
     }
 }
@@ -111,19 +113,23 @@ async fn from(s: &Session, m: &ArgMatches, container: &str, path: &str, target: 
         path,
         exists: true,
     };
-    let mut destination = prepare(&source, &local_target(&target)?)?;
+    let mut local = local_target(&target)?;
+    let (drive, rest) = split_drive(&local.path);
+    local.path = rest;
+    let mut destination = prepare(&source, &local)?;
+    destination.directory.insert_str(0, &drive);
     if let Some(name) = rebased {
         // Named after the link, not after what it leads to.
         destination.rename.get_or_insert((base(&source.path), name));
     }
-    let (reader, writer) = std::io::pipe()?;
-    let mut writer = pipe::Sender::from_owned_fd_unchecked(nonblocking(writer.into())?)?;
+    let (reader, mut writer) = std::io::pipe()?;
     let work = tokio::task::spawn_blocking(move || extract::extract(reader, &destination));
     let mut size = 0;
     while let Some(chunk) = tar.next().await {
         let chunk = chunk?;
         size += chunk.len() as u64;
-        if writer.write_all(&chunk).await.is_err() {
+        // Blocking is harmless: the reader has its own thread, and this one has no other work.
+        if writer.write_all(&chunk).is_err() {
             // The other end says why.
             break;
         }
@@ -195,24 +201,33 @@ fn say(m: &ArgMatches, size: u64, target: &str) {
     }
 }
 
-fn nonblocking(fd: std::os::fd::OwnedFd) -> Result<std::os::fd::OwnedFd> {
-    let flags = rustix::fs::fcntl_getfl(&fd)?;
-    rustix::fs::fcntl_setfl(&fd, flags | rustix::fs::OFlags::NONBLOCK)?;
-    Ok(fd)
+/// Separates `C:` or `//server/share` from the rest, which follows the rules of Linux paths.
+fn split_drive(path: &str) -> (String, String) {
+    let length = match Path::new(path).components().next() {
+        Some(Component::Prefix(drive)) => drive.as_os_str().len(),
+        _ => 0,
+    };
+    (path[..length].into(), clean(&format!("/{}", &path[length..])))
 }
 
-/// Absolute and cleaned, with a `/` or `/.` at its end kept.
-fn absolute(path: &str) -> Result<String> {
-    let full = match path.starts_with('/') {
-        true => path.to_owned(),
-        false => format!("{}/{path}", std::env::current_dir()?.display()),
+/// Absolute and cleaned, with `/` as the separator, and a `/` or `/.` at its end kept.
+fn absolute(path: impl AsRef<Path>) -> Result<String> {
+    let full = match path.as_ref() {
+        path if path.is_absolute() => path.to_owned(),
+        path => std::env::current_dir()?.join(path),
     };
-    Ok(clean(&full))
+    let (drive, rest) = split_drive(&with_slashes(full).to_string_lossy());
+    Ok(drive + &rest)
+}
+
+fn local_directory(path: &str) -> String {
+    let (drive, rest) = split_drive(path);
+    drive + &directory(&rest)
 }
 
 /// Docker's checks of a path on this host.
 fn writable(path: &str) -> Result<()> {
-    let parent = directory(path);
+    let parent = local_directory(path);
     if std::fs::metadata(&parent).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound) {
         bail!("invalid output path: directory {parent:?} does not exist");
     }
@@ -230,11 +245,7 @@ fn local_target(path: &str) -> Result<CopyPath> {
     for _ in 0..40 {
         match std::fs::symlink_metadata(&path) {
             Ok(found) if found.is_symlink() => {
-                let target = std::fs::read_link(&path)?.to_string_lossy().into_owned();
-                path = match target.starts_with('/') {
-                    true => clean(&target),
-                    false => clean(&format!("{}/{target}", directory(&path))),
-                };
+                path = absolute(Path::new(&local_directory(&path)).join(std::fs::read_link(&path)?))?;
             }
             Ok(found) => {
                 return Ok(CopyPath {
@@ -244,7 +255,7 @@ fn local_target(path: &str) -> Result<CopyPath> {
                 });
             }
             Err(_) => {
-                let parent = directory(&path);
+                let parent = local_directory(&path);
                 let above = std::fs::metadata(&parent).with_context(|| format!("stat {parent}"))?;
                 if !above.is_dir() {
                     bail!("not a directory: {parent}");

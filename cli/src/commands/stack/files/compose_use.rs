@@ -14,11 +14,12 @@ use serde_json::Value as Json;
 use shoal_api_client::{Body, Target, query};
 use shoal_api_types::Timestamp;
 use shoal_api_types::event::EventMessage;
+use shoal_cli_platform::file::attributes;
+use shoal_cli_platform::path::{canonical, from_linux};
 use shoal_node_core_compose::project_files::{ENTRIES_MAX, PathKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 const PROJECT: &str = "com.docker.compose.project";
@@ -27,7 +28,7 @@ const WORKING_DIR: &str = "com.docker.compose.project.working_dir";
 #[derive(Default)]
 pub struct ComposeUse {
     pub node_id: String,
-    /// This client runs on the node.
+    /// This client runs on the node, or shares its folders with the node's virtual machine.
     is_local: bool,
     /// The writable binds of Compose's containers.
     bound: BTreeSet<PathBuf>,
@@ -44,7 +45,7 @@ impl ComposeUse {
         let info: Json = s.client.get("/info").await?;
         let mut found = ComposeUse {
             node_id: info["Swarm"]["NodeID"].text().into(),
-            is_local: matches!(s.client.target(), Target::Unix(_)),
+            is_local: matches!(s.client.target(), Target::Unix(_) | Target::Pipe(_)),
             ..ComposeUse::default()
         };
         // Events are streamed until then, so it must not be in the node's future.
@@ -107,7 +108,7 @@ impl ComposeUse {
         let is_own = |event: &&EventMessage| {
             let folder = event.actor.attributes.get(WORKING_DIR).map(Path::new);
             folder.is_some_and(|folder| {
-                folder == directory || folder.canonicalize().is_ok_and(|real| real == directory)
+                folder == directory || canonical(folder).is_ok_and(|real| real == directory)
             })
         };
         let times = events.iter().filter(is_own).map(|event| event.time_nano);
@@ -128,7 +129,7 @@ impl ComposeUse {
             return true;
         }
         match self.is_local {
-            true => self.was_written(Path::new(source)),
+            true => self.was_written(&from_linux(source)),
             // Compose ran from here against that node, and bound the node's path.
             false => self.ran.is_some() && matches!(kind, PathKind::Missing | PathKind::EmptyFolder),
         }
@@ -139,17 +140,15 @@ impl ComposeUse {
         let Ok(top) = source.canonicalize() else {
             return false;
         };
-        let (mut written, mut seen, me) = (false, 0, rustix::process::geteuid().as_raw());
+        let (mut written, mut seen, me) = (false, 0, shoal_cli_platform::user_id());
         // The packing reports what cannot be read.
         let _ = walk(&top, |path, _, found| {
-            let changed = found
-                .ctime()
-                .saturating_mul(1_000_000_000)
-                .saturating_add(found.ctime_nsec());
+            let (seconds, nanoseconds) = attributes(found).changed;
+            let changed = seconds.saturating_mul(1_000_000_000).saturating_add(nanoseconds);
             let is_closed =
                 || std::fs::read_dir(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
             written |= self.ran.as_ref().is_some_and(|ran| ran.contains(&changed));
-            written |= found.is_dir() && found.uid() != me && is_closed();
+            written |= found.is_dir() && Some(attributes(found).owner.0) != me && is_closed();
             seen += 1;
             Ok(!written && seen < ENTRIES_MAX)
         });

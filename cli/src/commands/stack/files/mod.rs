@@ -11,13 +11,13 @@ use super::api;
 use super::project::Project;
 use crate::leaf::Session;
 use crate::parse::list;
-use crate::settings;
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use compose_use::ComposeUse;
 use pack::Packer;
 use paths::{normalized, relative};
 use shoal_api_types::swarm::VolumeRecord;
+use shoal_cli_platform::path::{canonical, from_linux, to_linux};
 use shoal_node_core_compose::project_files::{self, Files, OnNode, PackRequest, Packed, PathKind};
 use shoal_node_core_compose::{Cluster, Findings, Sources, Stack};
 use std::cell::RefCell;
@@ -88,27 +88,22 @@ pub async fn attach(
 
 fn project_path(project: &Project, source: &str) -> String {
     let directory = &project.directory;
-    let written = normalized(&directory.join(source));
+    let written = normalized(&directory.join(from_linux(source)));
     // Links on the way may lead into the project, as `/tmp` does on macOS. One that leads out keeps its name.
     let real = written.ancestors().find_map(|above| {
-        let real = above
-            .canonicalize()
-            .ok()
-            .filter(|real| real.starts_with(directory))?;
+        let real = canonical(above).ok().filter(|real| real.starts_with(directory))?;
         Some(real.join(written.strip_prefix(above).ok()?))
     });
     let is_in_home = || project.written(source).is_some_and(|text| text.starts_with('~'));
-    let path = match (real, settings::env("HOME")) {
+    let path = match (real, shoal_cli_platform::home()) {
         (Some(real), _) => relative(&real, directory),
-        (None, Some(home)) if is_in_home() => Path::new("~").join(relative(&written, Path::new(&home))),
+        (None, Some(home)) if is_in_home() => Path::new("~").join(relative(&written, &home)),
         // Compose names the project's directory as the shell does, perhaps through a link.
         (None, _) => match project
             .written(source)
             .map(|text| normalized(&directory.join(text)))
         {
-            Some(path) if path.canonicalize().ok() == written.canonicalize().ok() => {
-                relative(&path, directory)
-            }
+            Some(path) if canonical(&path).ok() == canonical(&written).ok() => relative(&path, directory),
             _ => relative(&written, directory),
         },
     };
@@ -154,10 +149,8 @@ impl Files for Client {
         let requested = self
             .project_path(source)
             .is_some_and(|path| self.in_place.contains(&path));
-        let own = (requested || self.used.has_data(source, self.kind(source))).then(|| {
-            let path = normalized(&self.packer.directory.join(source));
-            path.to_string_lossy().into_owned()
-        });
+        let own = (requested || self.used.has_data(source, self.kind(source)))
+            .then(|| to_linux(normalized(&self.packer.directory.join(from_linux(source)))));
         Some(OnNode {
             node_id: self.used.node_id.clone(),
             path: volume

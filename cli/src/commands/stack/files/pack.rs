@@ -4,6 +4,8 @@ use super::paths::{normalized, relative};
 use crate::commands::upload::{Archive, walk};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use sha2::{Digest, Sha256};
+use shoal_cli_platform::file::attributes;
+use shoal_cli_platform::path::{canonical, from_linux, with_slashes};
 use shoal_node_core_build::Patterns;
 use shoal_node_core_compose::project_files::{
     BYTES_MAX, ENTRIES_MAX, PackRequest, Packed, PathKind, TOP, WHITEOUT,
@@ -11,8 +13,6 @@ use shoal_node_core_compose::project_files::{
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, Write};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use tar::{EntryType, Header};
 
@@ -86,9 +86,8 @@ impl Packer {
 
     /// What cannot be examined counts as a folder, whose packing then says why.
     pub fn kind(&self, source: &str) -> PathKind {
-        let path = self.directory.join(source);
-        let real = path
-            .canonicalize()
+        let path = self.directory.join(from_linux(source));
+        let real = canonical(&path)
             .ok()
             .filter(|real| real.starts_with(&self.directory));
         match path.metadata() {
@@ -131,7 +130,7 @@ impl Packer {
     }
 
     fn is_ignored(&self, path: &Path, is_folder: bool) -> bool {
-        let name = relative(path, &self.directory);
+        let name = with_slashes(relative(path, &self.directory));
         let name = name.to_string_lossy();
         !name.is_empty()
             && self.ignored.exclude(&name)
@@ -163,11 +162,7 @@ impl Packer {
 
     fn list_tree(&self, request: &PackRequest, items: &mut Items, packed: &mut Packed) -> Result<()> {
         // The file names this path, so it may be a link to anywhere.
-        let top = self
-            .directory
-            .join(&request.source)
-            .canonicalize()
-            .context("could not read it")?;
+        let top = canonical(self.directory.join(from_linux(&request.source))).context("could not read it")?;
         let mut bytes = 0;
         walk(&top, |path, name, found| {
             let (text, shown) = (name.to_string_lossy(), || self.shown(path));
@@ -193,18 +188,19 @@ impl Packer {
                 }
                 let is_whiteout = name
                     .file_name()
-                    .is_some_and(|name| name.as_bytes().starts_with(WHITEOUT));
+                    .is_some_and(|name| name.as_encoded_bytes().starts_with(WHITEOUT));
                 ensure!(
                     !is_whiteout,
                     "{} has a name that images reserve: {REMEDY}",
                     shown()
                 );
             }
+            let attributes = attributes(found);
             let (kind, content) = match found.file_type() {
                 kind if kind.is_dir() => (EntryType::Directory, PathBuf::new()),
                 kind if kind.is_file() => (EntryType::Regular, path.to_owned()),
                 kind if kind.is_symlink() => (EntryType::Symlink, self.link_target(&top, path, packed)?),
-                kind if kind.is_socket() => bail!("{} is a socket, which cannot be sent: {REMEDY}", shown()),
+                _ if attributes.is_socket => bail!("{} is a socket, which cannot be sent: {REMEDY}", shown()),
                 _ => bail!(
                     "{} is a pipe or a device, which cannot be sent: {REMEDY}",
                     shown()
@@ -212,11 +208,11 @@ impl Packer {
             };
             let item = Item {
                 kind,
-                owner: (found.uid(), found.gid()),
+                owner: attributes.owner,
                 mode: if kind.is_symlink() {
                     0o777
                 } else {
-                    found.mode() & 0o7777
+                    attributes.mode & 0o7777
                 },
                 size: if kind.is_file() { found.len() } else { 0 },
                 content,
@@ -233,14 +229,14 @@ impl Packer {
 
     /// A link is sent as it is, and never followed.
     fn link_target(&self, top: &Path, link: &Path, packed: &mut Packed) -> Result<PathBuf> {
-        let (target, shown) = (fs::read_link(link)?, self.shown(link));
+        let (target, shown) = (with_slashes(fs::read_link(link)?), self.shown(link));
         let reached = normalized(&link.with_file_name(&target));
         if reached.starts_with(top) || reached.starts_with(&self.directory) {
             return Ok(target);
         }
         let text = target.display().to_string();
         ensure!(
-            target.is_absolute(),
+            target.has_root(),
             "the link {shown} leads out of the project, to {text}: replace it, or list it in {IGNORE_FILE}"
         );
         packed.absolute_links.push((shown, text));
@@ -274,7 +270,7 @@ impl Packer {
 
     fn shown(&self, path: &Path) -> String {
         match path.strip_prefix(&self.directory) {
-            Ok(inside) => format!("./{}", inside.display()),
+            Ok(inside) => format!("./{}", with_slashes(inside).display()),
             Err(_) => path.display().to_string(),
         }
     }

@@ -6,15 +6,11 @@ use super::host::{self, Firewall};
 use super::state::{self, Lock, Phase, State};
 use super::step::{self, Step};
 use super::{bridge, down, files, kubeconfig, preflight, status};
-use crate::commands::image::args::auth;
-use crate::format::human_size;
-use crate::json::JsonExt;
-use crate::parse::text;
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
-use clap::ArgMatches;
 use futures_util::StreamExt;
 use serde_json::Value as Json;
 use shoal_api_client::{Body, Client, query};
+use shoal_api_types::sizes::human_size;
 use shoal_node_core_kubernetes::kubeadm::{self, Host, IGNORED_CHECKS, Options, Version};
 use shoal_node_core_kubernetes::network::Network;
 use shoal_node_core_kubernetes::status::DNS;
@@ -26,9 +22,24 @@ use std::time::Duration;
 
 const OVERRIDES_FILE: &str = "overrides.json";
 
-pub async fn run(client: &Client, matches: &ArgMatches) -> Result<u8> {
-    let (options, timeout) = (options(matches)?, timeout(matches)?);
-    let dry_run = matches.get_flag("dry-run");
+/// The flags of `kubernetes up`, as they were given.
+pub struct UpRequest<'a> {
+    pub image_repository: Option<&'a str>,
+    pub pod_network_cidr: Option<&'a str>,
+    pub service_cidr: Option<&'a str>,
+    pub kubeadm_config: Option<&'a str>,
+    pub kubeconfig: Option<&'a str>,
+    pub timeout: Option<&'a str>,
+    pub dry_run: bool,
+    /// Returns the user's registry credentials for an image.
+    pub auth: fn(&str) -> http::HeaderMap,
+    /// Formats an error with its causes.
+    pub error_message: fn(&Error) -> String,
+}
+
+pub async fn run(client: &Client, request: &UpRequest<'_>) -> Result<u8> {
+    let (options, timeout) = (options(request)?, timeout(request)?);
+    let dry_run = request.dry_run;
     let _lock = Lock::take("up")?;
     let mut daemon = Daemon::find(client).await?;
     let mut pulled = BTreeSet::new();
@@ -45,8 +56,8 @@ pub async fn run(client: &Client, matches: &ArgMatches) -> Result<u8> {
             return Ok(0);
         }
         if state.phase == Phase::Created {
-            check_unchanged(&state, &daemon, &options, matches)?;
-            add_kubeconfigs(&mut state, matches)?;
+            check_unchanged(&state, &daemon, &options, request)?;
+            add_kubeconfigs(&mut state, request)?;
             state.firewalls.extend(Firewall::active(&state.programs));
             state.save()?;
             start_node(&state, &daemon)?;
@@ -69,7 +80,7 @@ pub async fn run(client: &Client, matches: &ArgMatches) -> Result<u8> {
         down::count_pod_containers(client).await? == 0,
         "the daemon has pods of a cluster that Shoal did not create; nothing was changed"
     );
-    add_kubeconfigs(&mut state, matches)?;
+    add_kubeconfigs(&mut state, request)?;
     let configuration = configure(&state, timeout)?;
     let images = state
         .programs
@@ -81,7 +92,7 @@ pub async fn run(client: &Client, matches: &ArgMatches) -> Result<u8> {
     }
     state.save()?;
     let created = async {
-        pull_images(client, &mut state, &images).await?;
+        pull_images(client, &mut state, &images, request).await?;
         start_node(&state, &daemon)?;
         state.enter(Phase::Partial)?;
         Step::run("Start the control plane", |step| {
@@ -93,49 +104,58 @@ pub async fn run(client: &Client, matches: &ArgMatches) -> Result<u8> {
     created.await.map_err(|error| {
         anyhow!(
             "{}\n\nRun this command again to retry, or `shoal kubernetes down` to undo it.",
-            crate::exit::error_message(&error)
+            (request.error_message)(&error)
         )
     })
 }
 
-fn options(matches: &ArgMatches) -> Result<Options> {
+fn options(request: &UpRequest<'_>) -> Result<Options> {
     let read = |path: &str| {
         let documents = files::read(path)?.with_context(|| format!("could not read {path}: no such file"))?;
         yaml::parse(&documents).map_err(|error| anyhow!("could not parse {path}: {error}"))
     };
     Ok(Options {
-        network: Network::new(text(matches, "pod-network-cidr"), text(matches, "service-cidr"))
-            .map_err(Error::msg)?,
-        image_repository: text(matches, "image-repository").map(Into::into),
-        overrides: text(matches, "kubeadm-config")
-            .map(read)
-            .transpose()?
-            .unwrap_or_default(),
+        network: Network::new(request.pod_network_cidr, request.service_cidr).map_err(Error::msg)?,
+        image_repository: request.image_repository.map(Into::into),
+        overrides: request.kubeadm_config.map(read).transpose()?.unwrap_or_default(),
     })
 }
 
-fn timeout(matches: &ArgMatches) -> Result<Duration> {
-    let value = text(matches, "timeout").unwrap_or("4m");
+fn timeout(request: &UpRequest<'_>) -> Result<Duration> {
+    let value = request.timeout.unwrap_or("4m");
     let timeout = shoal_api_types::durations::parse(value).filter(|timeout| timeout.as_secs() > 0);
     timeout.with_context(|| {
         format!("invalid --timeout {value:?}: expected a duration of at least 1s, such as 10m")
     })
 }
 
-fn check_unchanged(state: &State, daemon: &Daemon, new: &Options, matches: &ArgMatches) -> Result<()> {
+fn check_unchanged(state: &State, daemon: &Daemon, new: &Options, request: &UpRequest<'_>) -> Result<()> {
     const ADVICE: &str = "delete the cluster first with `shoal kubernetes down`";
     let old = &state.options;
-    for (flag, same) in [
-        ("image-repository", old.image_repository == new.image_repository),
-        ("pod-network-cidr", old.network.pods == new.network.pods),
-        ("service-cidr", old.network.services == new.network.services),
+    for (flag, given, same) in [
+        (
+            "image-repository",
+            request.image_repository,
+            old.image_repository == new.image_repository,
+        ),
+        (
+            "pod-network-cidr",
+            request.pod_network_cidr,
+            old.network.pods == new.network.pods,
+        ),
+        (
+            "service-cidr",
+            request.service_cidr,
+            old.network.services == new.network.services,
+        ),
         (
             "kubeadm-config",
+            request.kubeadm_config,
             files::read(files::state_path(OVERRIDES_FILE))? == Some(serde_json::to_string(&new.overrides)?),
         ),
     ] {
         ensure!(
-            same || text(matches, flag).is_none(),
+            same || given.is_none(),
             "the cluster was created with another --{flag}: omit the option, or {ADVICE}"
         );
     }
@@ -151,9 +171,9 @@ fn check_unchanged(state: &State, daemon: &Daemon, new: &Options, matches: &ArgM
     Ok(())
 }
 
-fn add_kubeconfigs(state: &mut State, matches: &ArgMatches) -> Result<()> {
+fn add_kubeconfigs(state: &mut State, request: &UpRequest<'_>) -> Result<()> {
     for target in kubeconfig::targets(
-        text(matches, "kubeconfig"),
+        request.kubeconfig,
         &state.programs,
         &state.options.network.server(),
     )? {
@@ -179,7 +199,12 @@ fn configure(state: &State, timeout: Duration) -> Result<String> {
     Ok(configuration)
 }
 
-async fn pull_images(client: &Client, state: &mut State, images: &str) -> Result<()> {
+async fn pull_images(
+    client: &Client,
+    state: &mut State,
+    images: &str,
+    request: &UpRequest<'_>,
+) -> Result<()> {
     for image in images
         .lines()
         .filter(|image| kubeadm::component(image) != "pause")
@@ -192,7 +217,7 @@ async fn pull_images(client: &Client, state: &mut State, images: &str) -> Result
         state.pulled.insert(image.into());
         state.save()?;
         let step = Step::start(&format!("Pull {image}"));
-        let result = pull(client, image, &step).await;
+        let result = pull(client, image, (request.auth)(image), &step).await;
         let Err(error) = step.finish(result) else { continue };
         // The user may supply it by hand, and then it is theirs.
         state.pulled.remove(image);
@@ -206,20 +231,21 @@ async fn pull_images(client: &Client, state: &mut State, images: &str) -> Result
     Ok(())
 }
 
-async fn pull(client: &Client, image: &str, step: &Step) -> Result<()> {
+async fn pull(client: &Client, image: &str, auth: http::HeaderMap, step: &Step) -> Result<()> {
     let path = query("/images/create", &[("fromImage", image)]);
     let mut lines = client
-        .lines::<Json>(http::Method::POST, &path, Body::Empty, auth(image))
+        .lines::<Json>(http::Method::POST, &path, Body::Empty, auth)
         .await?;
     while let Some(line) = lines.next().await.transpose()? {
         if let Some(error) = line["errorDetail"]["message"].as_str().or(line["error"].as_str()) {
             bail!("{error}");
         }
-        let [current, total] = ["current", "total"].map(|key| line["progressDetail"][key].number());
+        let [current, total] =
+            ["current", "total"].map(|key| line["progressDetail"][key].as_f64().unwrap_or_default());
         if total > 0.0 {
             step.show(&format!(
                 "{} {}/{}",
-                line["status"].text(),
+                line["status"].as_str().unwrap_or_default(),
                 human_size(current),
                 human_size(total)
             ));

@@ -5,7 +5,6 @@ use super::files::ADMIN_KUBECONFIG;
 use super::state::{self, Lock, Phase, State};
 use super::step::{self, Step};
 use super::{bridge, files, host, preflight, programs};
-use crate::parse::filters_of;
 use anyhow::{Context, Result, ensure};
 use shoal_api_client::{Client, query};
 use shoal_node_core_kubernetes::STATE_DIRECTORY;
@@ -139,9 +138,9 @@ async fn remove_pods(client: &Client, state: &State, daemon: &Daemon) -> Result<
 }
 
 pub async fn count_pod_containers(client: &Client) -> Result<usize> {
-    let filters = filters_of(&["label=io.kubernetes.pod.uid".to_owned()])?;
+    let filters = r#"{"label":["io.kubernetes.pod.uid"]}"#;
     let containers: Vec<serde_json::Value> = client
-        .get(&query("/containers/json", &[("all", "1"), ("filters", &filters)]))
+        .get(&query("/containers/json", &[("all", "1"), ("filters", filters)]))
         .await?;
     Ok(containers.len())
 }

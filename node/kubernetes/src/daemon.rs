@@ -1,7 +1,6 @@
 //! The local daemon: its CRI settings, and switching its CRI socket on and off by `daemon.json` and SIGHUP.
 
 use super::{files, step};
-use crate::json::JsonExt;
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
@@ -44,7 +43,7 @@ impl Daemon {
         };
         ensure!(matches!(client.target(), Target::Unix(_)), elsewhere());
         let info: Json = client.get("/info").await?;
-        let data_root = files::resolve(Path::new(info["DockerRootDir"].text()));
+        let data_root = files::resolve(Path::new(info["DockerRootDir"].as_str().unwrap_or_default()));
         let (pid, process) = lock_holder(&data_root.join("lock")).with_context(elsewhere)?;
         let command_line = shoal_node_os::file::read_text(process.join("cmdline"))?;
         let directory = process.join("cwd").read_link()?;
@@ -59,7 +58,13 @@ impl Daemon {
             let values = flag_values(&command_line, key.trim_end_matches('s'))
                 .into_iter()
                 .chain(config[key].as_str())
-                .chain(config[key].texts());
+                .chain(
+                    config[key]
+                        .as_array()
+                        .into_iter()
+                        .flatten()
+                        .filter_map(Json::as_str),
+                );
             values
                 .filter(|path| !path.is_empty())
                 .map(|path| directory.join(path.trim_start_matches("unix://")))

@@ -3,12 +3,9 @@
 use super::files::ADMIN_KUBECONFIG;
 use super::programs;
 use super::state::{Phase, State};
-use super::step::{GREEN, RED, paint};
-use crate::format::{align_to, render};
-use crate::parse::text;
 use anyhow::{Context, Result};
-use clap::ArgMatches;
-use serde_json::{Value as Json, json};
+use serde::Serialize;
+use serde_json::Value as Json;
 use shoal_node_core_kubernetes::NAME;
 use shoal_node_core_kubernetes::network::{BRIDGE, KUBELET_PORT};
 use shoal_node_core_kubernetes::status::{self, Component};
@@ -17,7 +14,19 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-pub fn run(matches: &ArgMatches) -> Result<u8> {
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Status {
+    /// `absent`, `incomplete`, `degraded` or `running`.
+    pub state: &'static str,
+    pub version: Option<String>,
+    pub server: Option<String>,
+    pub components: Vec<Component>,
+    #[serde(skip)]
+    pub summary: String,
+}
+
+pub fn get_status() -> Result<Status> {
     let state = State::load()?;
     let created = state.as_ref().filter(|state| state.phase == Phase::Created);
     if let Some(state) = created
@@ -39,35 +48,13 @@ pub fn run(matches: &ArgMatches) -> Result<u8> {
         ),
         Some(state) => ("running", format!("Kubernetes {} is running at {}, as kubectl's context {NAME:?}.", state.version, state.options.network.server())),
     };
-    if let Some(format) = text(matches, "format") {
-        let version = created.map(|state| state.version.to_string());
-        println!(
-            "{}",
-            render(
-                format,
-                &json!({"State": word, "Version": version, "Server": server, "Components": components})
-            )?
-        );
-    } else {
-        println!("{sentence}");
-        print_table(&components);
-    }
-    Ok(u8::from(word != "running"))
-}
-
-fn print_table(components: &[Component]) {
-    let mut rows = vec!["COMPONENT\tSTATUS".to_owned()];
-    for Component { name, ready, detail } in components {
-        let status = if *ready {
-            paint(GREEN, "ready")
-        } else {
-            format!("{}: {detail}", paint(RED, "not ready"))
-        };
-        rows.push(format!("{name}\t{status}"));
-    }
-    if !components.is_empty() {
-        print!("\n{}", align_to(0, &rows));
-    }
+    Ok(Status {
+        state: word,
+        version: created.map(|state| state.version.to_string()),
+        server,
+        components,
+        summary: sentence,
+    })
 }
 
 /// The daemon and kubelet are checked directly: the API server keeps their last report for a while after they stop.

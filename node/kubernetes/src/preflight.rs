@@ -6,7 +6,6 @@ use super::host::{self, Firewall, KUBELET_DIRECTORY, Snapshot, Sysctl};
 use super::kubelet::{self, Service};
 use super::programs::{KUBERNETES, Programs, is_executable};
 use super::state::{Phase, State};
-use crate::format::align_to;
 use anyhow::{Error, Result, bail, ensure};
 use shoal_node_core_kubernetes::kubeadm::{Options, Version, check_versions};
 use shoal_node_core_kubernetes::network::{API_PORT, BRIDGE, CNI_FILE, CNI_PLUGINS, KUBELET_PORT, Network};
@@ -246,10 +245,12 @@ pub fn print_changes(state: &State, daemon: &Daemon) {
             target.path.display()
         )
     }));
-    let rows: Vec<String> = rows.iter().map(|row| format!("  {row}")).collect();
+    let cells = rows.iter().map(|row| row.split_once('\t').unwrap_or(("", row)));
+    let table: String = cells
+        .map(|(kind, change)| format!("  {kind:12} {change}\n"))
+        .collect();
     println!(
         "Kubernetes {} makes these changes to this host, until `shoal kubernetes down`:\n{}",
-        state.version,
-        align_to(0, &rows)
+        state.version, table
     );
 }

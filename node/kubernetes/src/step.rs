@@ -1,16 +1,15 @@
 //! Progress: one line per step, which a terminal shows with a spinner and the current activity.
 
-use crate::format::ellipsis;
 use anyhow::{Context, Result};
 use std::io::{IsTerminal, Write, stdout};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-pub const RED: u8 = 31;
-pub const GREEN: u8 = 32;
+const RED: u8 = 31;
+const GREEN: u8 = 32;
 
-pub fn paint(colour: u8, text: &str) -> String {
+fn paint(colour: u8, text: &str) -> String {
     if stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty()) {
         return format!("\x1b[{colour}m{text}\x1b[0m");
     }
@@ -79,8 +78,8 @@ fn display(title: &str, began: Instant, updates: &Receiver<String>) {
             let columns = rustix::termios::tcgetwinsize(stdout()).map_or(0, |size| usize::from(size.ws_col));
             let frame = FRAMES[elapsed.subsec_millis() as usize / 125];
             print!(
-                "\r\x1b[2K{frame} {}",
-                ellipsis(&line, if columns > 10 { columns - 3 } else { 77 })
+                "\r\x1b[2K{frame} {line:.width$}",
+                width = if columns > 10 { columns - 3 } else { 77 }
             );
             let _ = stdout().flush();
         } else if elapsed.as_secs() >= next_report {
