@@ -378,3 +378,9 @@ part_release() {
 
 # Runs the side-by-side benchmark, and writes its results to tests/perf/record.
 part_perf() { tests/perf/side-by-side; }
+
+# Links the client for macOS, and runs the one for Windows under wine, over TLS and through the named pipe.
+part_client() {
+  tests/client/cross macos
+  tests/client/run
+}
