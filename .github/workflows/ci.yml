@@ -34,4 +34,26 @@ jobs:
           path: ${{ env.SHOAL_CACHE }}/tools/cargo-*
           key: cargo-tools-${{ hashFiles('tests/run', 'tests/dependencies') }}
       - run: rustup component add clippy rustfmt
+      - run: rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc
       - run: .ci/run
+
+  client:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 45
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal --no-self-update && rustup default 1.95
+      - run: cargo test --locked -p shoal-cli-platform
+      - run: cargo build --locked -p shoal-cli
+      - run: |
+          target/debug/shoal context create test --docker host=tcp://127.0.0.1:2375
+          target/debug/shoal context use test
+          test "$(target/debug/shoal context show)" = test
