@@ -11,9 +11,11 @@ from pathlib import Path
 
 import cluster
 import tutorial
+import up
+import upgrade
 from machine import MEMORY_MIB, Files, Machine, MachineError
 
-THREE_HOSTS = {"cluster": cluster.run, "tutorial": tutorial.run}
+THREE_HOSTS = {"cluster": cluster.run, "tutorial": tutorial.run, "up": up.run, "upgrade": upgrade.run}
 
 
 @dataclass(frozen=True)

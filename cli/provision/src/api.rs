@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shoal_node_core_provision::Facts;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The input is reopened for writing so that it never ends: the daemon would cancel the request of a client that has left.
 const DIAL: &str = r#"
@@ -71,17 +71,29 @@ impl Host {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<Vec<u8>> {
+        let limit = Duration::from_secs(if method == "GET" { 120 } else { 600 });
+        self.request_within(limit, method, path, headers, body).await
+    }
+
+    /// The host enforces the limit, so the connection and its uploads outlast a timeout.
+    pub(crate) async fn request_within(
+        &self,
+        limit: Duration,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<Vec<u8>> {
         // With HTTP/1.0 the response is not chunked, and the daemon closes the connection after it.
         let mut head = format!(
             "{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\nContent-Length: {}\r\n",
             body.len()
         );
         head.extend(headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
-        let timeout_s = if method == "GET" { "120" } else { "600" };
         let output = self
             .output(
                 DIAL,
-                &[timeout_s, method],
+                &[&limit.as_secs().to_string(), method],
                 &[head.as_bytes(), b"\r\n", body].concat(),
             )
             .await?;

@@ -100,7 +100,7 @@ pub async fn all<T>(hosts: &[Host], step: impl AsyncFn(usize, &Host) -> Result<T
     gather(steps.buffered(PARALLEL_MAX).collect().await)
 }
 
-fn gather<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
+pub(crate) fn gather<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
     let errors: Vec<String> = results
         .iter()
         .filter_map(|result| Some(result.as_ref().err()?.to_string()))

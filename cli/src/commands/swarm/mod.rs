@@ -10,6 +10,7 @@ pub mod role;
 mod spec;
 mod up;
 mod update;
+mod upgrade;
 
 use crate::commands::{options, shared_args};
 use crate::leaf::{Leaf, Session};
@@ -98,6 +99,7 @@ pub fn leaves() -> Vec<Leaf> {
         },
         up::leaf(),
         up::probe_leaf(),
+        upgrade::leaf(),
         join_token::leaf(),
         update::leaf(),
         lock::unlock_leaf(),

@@ -6,6 +6,7 @@ mod destination;
 mod facts;
 mod package;
 pub mod up;
+pub mod upgrade;
 
 pub use destination::{Destination, SSH_LABEL};
 pub use facts::{Address, Build, Facts};

@@ -480,6 +480,8 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "cli-provision",
         &[
+            "api-client",
+            "raft-backup",
             "cli-platform",
             "api-outbound",
             "api-tls",

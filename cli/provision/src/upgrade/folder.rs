@@ -1,0 +1,88 @@
+//! The client's files: its lock on a cluster, the hosts of an unfinished upgrade, and backups.
+
+use super::cluster::Cluster;
+use super::options::Options;
+use anyhow::{Context, Result, bail};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use sha2::{Digest, Sha256};
+use shoal_api_types::Timestamp;
+use shoal_cli_platform::{file, host_name};
+use shoal_node_core_provision::upgrade::claim;
+use std::fs::{File, TryLockError};
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+/// This client's name in a claim. Only one process has it at a time, so a claim that it finds under that name is abandoned.
+pub struct Holder {
+    pub name: String,
+    _lock: File,
+}
+
+impl Holder {
+    pub fn lock(folder: &Path, cluster_id: &str) -> Result<Holder> {
+        let path = folder.join(format!("{}.lock", file_name(cluster_id)));
+        let failed = || format!("could not lock {}", path.display());
+        file::create_private_directory(folder).with_context(failed)?;
+        let mut lock = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(&path)
+            .with_context(failed)?;
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) => bail!(claim::taken_by("this computer")),
+            locked => locked.with_context(failed)?,
+        }
+        let mut token = String::new();
+        (&lock).take(16).read_to_string(&mut token).with_context(failed)?;
+        if token.is_empty() {
+            token = hex::encode(rand::random::<[u8; 8]>());
+            lock.write_all(token.as_bytes()).with_context(failed)?;
+        }
+        Ok(Holder {
+            name: format!("{} ({token})", host_name()),
+            _lock: lock,
+        })
+    }
+}
+
+/// Lists the hosts while an upgrade is unfinished, because the context's own node may be the one that failed.
+pub fn hosts_file(options: &Options<'_>) -> PathBuf {
+    options.folder.join(format!(
+        "{}.hosts",
+        file_name(&options.context.target().to_string())
+    ))
+}
+
+fn file_name(text: &str) -> String {
+    hex::encode(&Sha256::digest(text)[..8])
+}
+
+/// Saves a backup with a new key in a new directory, reads it back as a restore would, and returns that directory.
+pub async fn back_up(cluster: &Cluster<'_>, folder: &Path) -> Result<PathBuf> {
+    let key: shoal_raft_backup::Key = rand::random();
+    let key_text = STANDARD.encode(key);
+    let bytes = cluster.backup(&key_text).await?;
+    let time: String = Timestamp::from(SystemTime::now())
+        .to_string()
+        .chars()
+        .take(19)
+        .collect();
+    let directory = folder.join(format!(
+        "{}Z-{:04x}",
+        time.replace(':', ""),
+        rand::random::<u16>()
+    ));
+    let path = directory.join("swarm.backup");
+    file::create_private_directory(&directory)?;
+    file::replace(&directory.join("backup.key"), format!("{key_text}\n").as_bytes())?;
+    file::replace(&path, &bytes)?;
+    if let Err(error) = shoal_raft_backup::decode(tokio::fs::File::open(&path).await?, &key).await {
+        let _ = std::fs::remove_dir_all(&directory);
+        return Err(error.into());
+    }
+    Ok(directory)
+}

@@ -1,0 +1,23 @@
+//! The command's arguments.
+
+use crate::release::Release;
+use anyhow::Result;
+use shoal_api_client::Client;
+use shoal_node_core_provision::Destination;
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub struct Options<'a> {
+    /// Empty for all nodes of the cluster behind `context`.
+    pub hosts: Vec<Destination>,
+    pub context: &'a Client,
+    pub release: Release,
+    /// For the client's records.
+    pub folder: PathBuf,
+    pub backup_folder: PathBuf,
+    /// For a node to become healthy, and for the cluster to allow the next one.
+    pub timeout: Duration,
+    pub dry_run: bool,
+    /// Fails unless the user agrees.
+    pub confirm: &'a dyn Fn(&str) -> Result<()>,
+}
