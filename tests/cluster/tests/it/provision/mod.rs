@@ -2,3 +2,4 @@
 
 pub mod servers;
 mod up;
+mod upgrade;

@@ -28,6 +28,11 @@ is_up() { /run/test/programs/shoal -H unix:///run/docker.sock version >/dev/null
 case " $* " in
 *" is-active shoald"*) is_up ;;
 *" is-"*) for unit; do :; done; [ -e "/run/test/$unit" ] ;;
+*" show "*)
+  pid=$(cat /run/shoald.pid 2>/dev/null)
+  if [ -e "/proc/$pid/exe" ]; then printf 'MainPID=%s\nSubState=running\n' "$pid"; else printf 'MainPID=0\nSubState=dead\n'; fi
+  ;;
+*" restart --no-block "*) exec "$0" start shoald ;;
 *"restart "*)
   pid=$(cat /run/shoald.pid 2>/dev/null) || exit 0
   kill "$pid"
