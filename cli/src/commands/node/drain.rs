@@ -79,7 +79,7 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             replicas.join(", ")
         ),
         // An earlier release.
-        Err(error) if matches!(error.status(), Some(404 | 501)) => {}
+        Err(error) if matches!(error.status(), Some(403 | 404 | 501)) => {}
         Err(error) => eprintln!("WARNING: could not list the replicas that wait for the node: {error}"),
     }
     match named_volumes(s, &node).await {

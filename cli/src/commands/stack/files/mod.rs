@@ -121,7 +121,7 @@ fn project_path(project: &Project, source: &str) -> String {
 async fn volume_records(s: &Session) -> Result<Vec<VolumeRecord>> {
     match s.client.get("/shoal/volume-records").await {
         // An earlier release.
-        Err(error) if matches!(error.status(), Some(404 | 501)) => Ok(Vec::new()),
+        Err(error) if super::api::is_unavailable(&error) => Ok(Vec::new()),
         records => records.context("could not list the cluster's volumes"),
     }
 }
