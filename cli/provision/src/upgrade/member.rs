@@ -19,6 +19,8 @@ if [ $(($(date +%s) - $(stat -c %Y "$1"))) -ge "$2" ] && [ "$(systemctl show -p 
   systemctl stop shoald.socket shoald.service
 fi"#;
 
+const READ_STATE_IF_CRASHING: &str = r#"case $(systemctl show -p SubState shoald.service) in *=failed | *auto-restart*) cat "$1/swarm/state.json" || true ;; esac"#;
+
 /// Selects the settings as shoald.service does.
 const VALIDATE: &str = r#"
 programs=${1%/*}
@@ -40,9 +42,14 @@ pub struct Member<'a> {
     pub node_id: String,
     pub facts: Facts,
     pub package: Package,
-    /// Whether the host had the mark of an earlier command.
+    /// Whether the host had the mark of an earlier command, or its daemon keeps failing.
     pub is_unfinished: bool,
     pub former_version: String,
+}
+
+#[derive(serde::Deserialize)]
+struct SavedState {
+    node_id: String,
 }
 
 /// The state of shoald.service.
@@ -56,12 +63,20 @@ pub struct Unit {
 
 impl<'a> Member<'a> {
     pub async fn examine(host: &'a Host, options: &Options<'_>) -> Result<Member<'a>> {
-        let mark = host.run(r#"[ ! -e "$1" ] || cat "$1""#, &[MARK]).await?;
+        let mut mark = host.run(r#"[ ! -e "$1" ] || cat "$1""#, &[MARK]).await?;
         if !mark.is_empty() && !options.dry_run {
             host.run(STOP_HUNG_START, &[MARK, &options.timeout.as_secs().to_string()])
                 .await?;
         }
         let facts = host.facts().await?;
+        let installed = facts.installed.as_ref().map_or("0", |build| &build.version);
+        // A daemon that began to crash after its upgrade needs the same repair.
+        if mark.is_empty() && facts.info.is_none() {
+            let state = host.run(READ_STATE_IF_CRASHING, &[&facts.data_root]).await?;
+            if let Ok(SavedState { node_id }) = serde_json::from_str(&state) {
+                mark = format!("{node_id} {installed}");
+            }
+        }
         let reported = facts
             .info
             .as_ref()
@@ -88,7 +103,6 @@ impl<'a> Member<'a> {
             facts.has_systemd && (facts.installed_format.is_some() || mark.is_some()),
             "its daemon is not the systemd service of a package\nfix: upgrade this host by hand, and name only the others"
         );
-        let installed = facts.installed.as_ref().map_or("0", |build| &build.version);
         Ok(Member {
             host,
             node_id: node_id.into(),

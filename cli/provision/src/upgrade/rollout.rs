@@ -16,6 +16,8 @@ use tokio::time::sleep;
 
 /// How long a daemon must run after it has rejoined, by its host's clock.
 const STABLE_S: u64 = 10;
+/// The upgraded nodes that are checked again before each further one. The first ones include the managers, and have run longest.
+const WATCHED_MAX: usize = 8;
 
 pub struct Rollout<'a> {
     pub cluster: &'a Cluster<'a>,
@@ -63,27 +65,31 @@ impl<'a> Rollout<'a> {
         self.wait_until_healthy(member, None, 0).await.map(drop)
     }
 
-    async fn choose(&self) -> Result<usize> {
-        let candidates: Vec<_> = self.waiting.iter().map(|(member, _)| pending(member)).collect();
-        let attempt = async || {
-            // A move may be waiting for the node that needs the repair.
-            if !candidates.iter().any(|one| one.is_unfinished) {
-                self.cluster.ensure_no_move().await?;
+    /// Waits until a node may restart, and returns its index.
+    async fn choose(&mut self) -> Result<usize> {
+        let (start, mut shown) = (Instant::now(), String::new());
+        loop {
+            let reason = match self.next().await {
+                Err(error) if start.elapsed() < self.options.timeout => error.to_string(),
+                result => return result,
+            };
+            self.check_upgraded(WATCHED_MAX).await?;
+            if reason != shown {
+                println!("Waiting: {}", reason.lines().next().unwrap_or_default());
+                shown = reason;
             }
-            let nodes: Vec<Node> = self.cluster.get_once("/nodes").await?;
-            order::next(&nodes, &candidates, self.done.is_empty()).map_err(Error::msg)
-        };
-        let mut shown = String::new();
-        retry(self.options.timeout, async || {
-            attempt().await.inspect_err(|error| {
-                let reason = error.to_string();
-                if reason != shown {
-                    println!("Waiting: {}", reason.lines().next().unwrap_or_default());
-                    shown = reason;
-                }
-            })
-        })
-        .await
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn next(&self) -> Result<usize> {
+        let candidates: Vec<_> = self.waiting.iter().map(|(member, _)| pending(member)).collect();
+        // A move may be waiting for the node that needs the repair.
+        if !candidates.iter().any(|one| one.is_unfinished) {
+            self.cluster.ensure_no_move().await?;
+        }
+        let nodes: Vec<Node> = self.cluster.get_once("/nodes").await?;
+        order::next(&nodes, &candidates, self.done.is_empty()).map_err(Error::msg)
     }
 
     async fn upgrade(&mut self, member: &'a Member<'a>, build: &Build) -> Result<()> {
@@ -104,8 +110,7 @@ impl<'a> Rollout<'a> {
         self.cluster
             .update(|spec| claim::renew(spec, self.holder))
             .await?;
-        // The first ones include all managers, and have run longest.
-        self.check_upgraded(8).await?;
+        self.check_upgraded(WATCHED_MAX).await?;
         order::next(&self.cluster.nodes().await?, &[pending(member)], false).map_err(Error::msg)?;
 
         self.current = Some(member);

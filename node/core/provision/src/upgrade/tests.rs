@@ -53,7 +53,7 @@ fn in_every_state_the_next_node_spares_the_quorum_and_a_healthy_cluster_proceeds
             for (index, node) in nodes.iter_mut().enumerate() {
                 let digit = state / 6_usize.pow(index as u32) % 6;
                 set_up(node, digit < 3);
-                if digit % 3 > 0 {
+                if !digit.is_multiple_of(3) {
                     pending.push(Pending {
                         id: &named[index].id,
                         is_unfinished: digit % 3 == 2,
