@@ -59,6 +59,9 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     {
         engine.registry_certificates.push(beside.join("certs.d"));
     }
+    if engine.rootless {
+        engine.docker_socket = crate::plugins::api_socket(&sockets)?;
+    }
     let is_member = shoal_node_membership::is_member(&config.data_root.join("swarm"));
     let attachments = Attachments::new(is_member);
     engine.cluster = Some(attachments.as_cluster());

@@ -27,11 +27,6 @@ pub async fn open(
 ) -> anyhow::Result<Manager> {
     let exec_root = absolute(&config.exec_root)?;
     let metrics_socket = exec_root.join("metrics.sock");
-    let api_socket = sockets.list.iter().find_map(|socket| match socket {
-        Socket::Unix(path) => Some(path.clone()),
-        Socket::Systemd(_) => Some(DEFAULT_SOCKET.into()),
-        Socket::Tcp(..) => None,
-    });
     let host = EngineHost {
         engine: engine.clone(),
         monitor: monitor.clone(),
@@ -40,7 +35,7 @@ pub async fn open(
     let manager = Manager::open(shoal_node_plugins::Config {
         data_root: absolute(&config.data_root)?,
         exec_root,
-        api_socket: api_socket.map(absolute).transpose()?,
+        api_socket: api_socket(sockets)?,
         metrics_socket,
         plain_collectors: config
             .metrics_addr
@@ -50,6 +45,16 @@ pub async fn open(
         host: Arc::new(host),
     });
     Ok(manager.await?)
+}
+
+/// The path at which plugins and containers can mount the API.
+pub fn api_socket(sockets: &Sockets) -> std::io::Result<Option<PathBuf>> {
+    let path = sockets.list.iter().find_map(|socket| match socket {
+        Socket::Unix(path) => Some(path.clone()),
+        Socket::Systemd(_) => Some(DEFAULT_SOCKET.into()),
+        Socket::Tcp(..) => None,
+    });
+    path.map(absolute).transpose()
 }
 
 struct EngineHost {

@@ -124,7 +124,16 @@ impl Host {
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net=/run/netns/{}", self.netns))
-            .args(["--", "unshare", "--uts", "--", "sh", "-c"])
+            .args([
+                "--setuid=0",
+                "--setgid=0",
+                "--",
+                "unshare",
+                "--uts",
+                "--",
+                "sh",
+                "-c",
+            ])
             // With the descriptors of a program started by hand.
             .arg("ulimit -Sn 1024; echo \"$0\" > /proc/sys/kernel/hostname; exec \"$@\"")
             .arg(&self.name)

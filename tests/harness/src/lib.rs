@@ -28,6 +28,7 @@ pub use pebble::Pebble;
 pub use process::{family, kill_family, run, run_ok};
 pub use programs::binary;
 pub use registry::{Guests, Registry};
+pub use rootless::all_hosts_are_rootless;
 pub use s3::S3Server;
 pub use tools::{Tool, require};
 pub use user::User;

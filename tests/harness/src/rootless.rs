@@ -7,6 +7,11 @@ use std::process::Command;
 
 const AS_USER: &str = include_str!("../as-user");
 
+/// Whether `SHOAL_TEST_ROOTLESS` is set, which runs any suite against rootless daemons.
+pub fn all_hosts_are_rootless() -> bool {
+    std::env::var_os("SHOAL_TEST_ROOTLESS").is_some()
+}
+
 impl Host {
     /// Makes the daemon run as the user `tester`, with 65,536 subordinate ids and a delegated cgroup. Call it before the first start.
     ///
@@ -30,7 +35,10 @@ impl Host {
             for (name, text) in files {
                 std::fs::write(home.join("etc").join(name), text)?;
             }
-            std::fs::DirBuilder::new().mode(0o700).create(home.join("xdg"))?;
+            std::fs::DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(home.join("xdg"))?;
             chown(home.join("xdg"), Some(id), Some(id))?;
             chown(home, Some(id), Some(id))
         };
@@ -44,8 +52,8 @@ impl Host {
     /// A command that the user of a rootless host runs.
     pub fn user_command(&self, program: impl AsRef<OsStr>) -> Command {
         assert!(self.is_rootless(), "{} is not rootless", self.name);
-        let mut command = self.command("env");
-        command.args(self.login()).arg(program);
+        let mut command = self.command("setpriv");
+        command.args(["--reuid=0", "--"]).args(self.login()).arg(program);
         command
     }
 

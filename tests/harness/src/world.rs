@@ -55,6 +55,9 @@ impl World {
         // Hosts of different worlds never meet, so the same subnet may serve them all.
         host.address = format!("10.84.0.{}", 10 + n);
         self.connect(&host, &host.address, Some("10.84.0.1"));
+        if crate::all_hosts_are_rootless() {
+            host.make_rootless();
+        }
         host
     }
 

@@ -194,6 +194,7 @@ impl Root {
     /// After the contents, which would inherit a default ACL.
     fn apply(&self, path: &Path) -> io::Result<()> {
         let directory = File::open(path)?;
+        shoal_node_os::userns::check_ids(self.uid, self.gid)?;
         fchown(&directory, Some(self.uid), Some(self.gid))?;
         xattrs::set(&directory, &self.xattrs)?;
         directory.set_permissions(Permissions::from_mode(self.mode))?;

@@ -1,6 +1,7 @@
 //! This host as the scheduler sees it.
 
 use crate::{TaskRunner, image};
+use shoal_node_core_host::restrictions::Restrictions;
 use shoal_node_core_host::task::run_options;
 use shoal_raft_objects::NodeDescription;
 use std::sync::OnceLock;
@@ -109,6 +110,13 @@ async fn read(runner: &TaskRunner) -> NodeDescription {
     plugins.sort();
     plugins.dedup();
     plugins.extend(runner.allowed.as_plugins());
+    plugins.extend(
+        runner
+            .engine
+            .restrictions()
+            .iter()
+            .flat_map(Restrictions::as_plugins),
+    );
     let engine = runner.clone();
     let stored = tokio::task::spawn_blocking(move || {
         let held = [image::held(&engine.images), engine.inventory.held_volumes()].concat();

@@ -22,6 +22,7 @@ use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_agent::{
     Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, ServiceFilter, Started, TaskError,
 };
+use shoal_node_core_host::restrictions::{self, TaskNeeds};
 use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options, shared_network, start};
 use shoal_node_core_network::overlay::{Evidence, NetworkUpdate};
 use shoal_node_engine::{ImagesService, Lease, OverlayNetworks, TaskFiles};
@@ -261,6 +262,12 @@ impl Executor for TaskRunner {
         files(task, secrets_and_configs)?;
         if self.containers.inspect(&task.name(), false).await.is_ok() {
             return Ok(None);
+        }
+        // A manager of an earlier release schedules without regard to them.
+        if let Some(own) = self.engine.restrictions()
+            && let Some(why) = restrictions::message(own.against_task(&TaskNeeds::of(task)))
+        {
+            return Err(fatal(why));
         }
         for attachment in &task.networks {
             networks::wait(&self.overlays, attachment.network.as_str()).await?;

@@ -28,6 +28,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     let slots = replicas(state, service);
     let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
     notes.extend(node_notes(state, service));
+    notes.extend(crate::closed_ports::warnings(state, &service.spec));
     notes.extend(
         slots
             .iter()

@@ -12,6 +12,7 @@
 
 pub mod allocator;
 pub mod assignments;
+pub mod closed_ports;
 pub mod concern;
 pub mod constraint;
 mod decision;

@@ -2,6 +2,7 @@
 
 mod exact;
 mod replay;
+mod storable;
 mod times;
 
 pub use exact::{advance, restore, update, update_unsynced};
@@ -138,6 +139,7 @@ impl Unpacker {
             return Err(Error::on("openat", &member.path)(Errno::NAMETOOLONG));
         }
         let extract = if self.options.exact {
+            storable::check_exact(member)?;
             Self::extract_exactly
         } else {
             Self::extract
@@ -192,9 +194,10 @@ impl Unpacker {
         parent: BorrowedFd<'_>,
         name: &[u8],
     ) -> Result<()> {
+        let (uid, gid) = self.options.owner.unwrap_or((member.uid, member.gid));
+        storable::check_owner(member, (uid, gid))?;
         let merge = self.make_room(member, parts, parent, name)?;
         let failed = Error::on("openat", &member.path);
-        let (uid, gid) = self.options.owner.unwrap_or((member.uid, member.gid));
         let device = fstat(parent).map_err(&failed)?.st_dev;
         let (uid, gid) = self.shift.outside(device, uid, gid);
         let (uid, gid) = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));

@@ -27,6 +27,8 @@ const CAUSES: &[(FailureKind, &str, &[&str])] = &[
     (FailureKind::Target, "the target's certificate is not trusted; give the target its CA certificate", &["x509:"]),
     (FailureKind::Target, "the target is read-only", &["read-only file system"]),
     (FailureKind::Target, DOWN, &["dial tcp", "connection reset", "i/o timeout"]),
+    (FailureKind::Other, "this node cannot restore an owner, device or attribute; a rootless node needs every id in its range \
+        (/etc/subuid, /etc/subgid) and creates no devices, so use a node with root", &["lchown ", "mknod ", "xattr.lset "]),
     (FailureKind::Damaged, "the repository is damaged; `restic check` names the repair",
         &["contains errors", "is damaged", "ciphertext verification", "invalid data returned", "not found in", "is too short", "load(<", "readfull(<", "streampack"]),
 ];

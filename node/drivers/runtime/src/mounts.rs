@@ -276,7 +276,7 @@ impl PreparedMount {
                 refuse_proc(target.as_fd(), &destination, proc)?;
                 let [own, all] = attributes_of(&options);
                 attributes::attach(tree.as_fd(), target.as_fd(), &[peers, own, all])?;
-                Ok(None)
+                Ok((source == "/proc" && destination == Path::new("/proc")).then_some(tree))
             }
             Kind::New { fs } => {
                 let mut set = MountAttrFlags::from_bits_retain((options.set | options.set_all) as u32);

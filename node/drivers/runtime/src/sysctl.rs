@@ -5,7 +5,9 @@ use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 
 use rustix::fs::OFlags;
+use rustix::io::Errno;
 use shoal_node_os::root::{ResolveFlags, open_with};
+use shoal_node_os::userns;
 
 use crate::error::{Error, Result};
 
@@ -22,10 +24,14 @@ pub fn write(proc: BorrowedFd<'_>, settings: &HashMap<String, String>) -> Result
         );
         let written = file.and_then(|file| rustix::io::write(file, value.as_bytes()));
         written.map_err(|e| {
-            Error::os(
+            let mut error = Error::os(
                 format_args!("open sysctl {name} file: write {value:?} to {}", path.display()),
                 e,
-            )
+            );
+            if userns::is_inside() && matches!(e, Errno::ACCESS | Errno::PERM | Errno::NOENT) {
+                error.message += " (the kernel withholds some sysctls from user namespaces, as in rootless mode: remove this one)";
+            }
+            error
         })?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use crate::error::{Result, plain, system};
 use crate::files;
-use rustix::fs::{FileType, Mode, OFlags, StatVfsMountFlags};
+use rustix::fs::{FileType, Mode, OFlags, StatVfsMountFlags, Uid};
 use rustix::io::Errno;
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags};
 use shoal_node_os::descriptor::proc_path;
@@ -117,6 +117,9 @@ fn probe(dir: &Path) -> Result<bool, (&'static str, Errno)> {
     }
     drop(root);
     overlay::make_opaque(&lower).map_err(|e| ("set an extended attribute", e))?;
+    // A network file system checks the user's own id, and knows nothing of subordinate ones.
+    let other = shoal_node_os::userns::highest_ids()[0].min(1);
+    rustix::fs::fchown(&lower, Some(Uid::from_raw(other)), None).map_err(|e| ("change a file's owner", e))?;
     let mut entries = rustix::fs::Dir::read_from(&top).map_err(|e| ("list a directory", e))?;
     Ok(!entries.any(|entry| entry.is_ok_and(|entry| entry.file_type() == FileType::Unknown)))
 }

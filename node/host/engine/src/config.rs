@@ -29,6 +29,8 @@ pub struct Config {
     pub userns_remap: String,
     /// The daemon was started by an ordinary user.
     pub rootless: bool,
+    /// The socket that a bind of `/var/run/docker.sock` gets instead.
+    pub docker_socket: Option<PathBuf>,
     pub proxies: Proxies,
     /// Folders in which each registry may have one: authorities' certificates, and ours (`certs.d`).
     pub registry_certificates: Vec<PathBuf>,
@@ -210,6 +212,7 @@ impl Config {
             defaults: Defaults::default(),
             userns_remap: String::new(),
             rootless: false,
+            docker_socket: None,
             proxies: Proxies::default(),
             registry_certificates: ["/etc/docker/certs.d", "/etc/shoal/certs.d"]
                 .map(PathBuf::from)

@@ -171,7 +171,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
     let hierarchy = Hierarchy::detect().map_err(internal)?;
     let hierarchy = hierarchy.only_delegated();
     files::make_dir(&config.exec_root, 0o711).map_err(io("create", config.exec_root.display()))?;
-    let host = Host::read(&hierarchy, &config.exec_root)?;
+    let host = Host::read(&hierarchy, &config.exec_root, config.rootless)?;
     let backing_fs = BackingFs::check(&config.data_root, &home.tmp(), &config.exec_root)?;
     let subids = Subids::open(&config.userns_remap, &host)?;
     let directories = Directories {
@@ -209,7 +209,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
     )?;
 
     let settings = Settings::new(config.live.clone());
-    let roots = Roots::new(images.clone(), &config.data_root, config.shared_folders.clone());
+    let roots = Roots::new(images.clone(), config);
     let views = Views::default();
     let confinement = Arc::new(Confinement {
         profiles: Profiles::new(profiles, host.kernel, config.defaults.seccomp.clone()),
@@ -324,7 +324,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         actors,
     };
     let images = ImagesService::new(images, trust, registry.clone(), events.clone(), &config.data_root);
-    let volumes = Volumes::new(volumes);
+    let volumes = Volumes::new(volumes).with_restrictions(confinement.host.restrictions.clone());
     let system = System {
         config: config.clone(),
         settings,
@@ -337,7 +337,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         groups,
         backing_fs,
         answers: Answers::new(&confinement.host, config.commit),
-        confinement,
+        confinement: confinement.clone(),
     };
     Ok(Engine {
         pods: Pods {
@@ -346,7 +346,12 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         containers,
         execs,
         images,
-        networks: Networks::new(networks.clone(), registry, events.clone()),
+        networks: Networks::new(
+            networks.clone(),
+            registry,
+            events.clone(),
+            confinement.host.clone(),
+        ),
         overlays: OverlayNetworks(networks),
         volumes,
         steps,

@@ -1,7 +1,8 @@
 //! What this host is: read once when the engine starts.
 
-use crate::error::{Result, system};
+use crate::error::{Result, invalid, system};
 use rustix::thread::CapabilitySet;
+use shoal_node_core_host::restrictions::{self, Restrictions};
 use shoal_node_drivers_cgroup::{Hierarchy, Version};
 use shoal_node_drivers_runtime::apparmor;
 use shoal_node_os::userns;
@@ -31,6 +32,8 @@ pub struct Host {
     pub cgroup_v2: bool,
     /// The daemon runs in a user namespace.
     pub in_userns: bool,
+    /// Set if an ordinary user started the daemon.
+    pub restrictions: Option<Restrictions>,
     /// The lowest `oom_score_adj` that the daemon may give a process.
     pub oom_score_adj_min: i64,
     pub seccomp: bool,
@@ -40,7 +43,7 @@ pub struct Host {
 }
 
 impl Host {
-    pub fn read(hierarchy: &Hierarchy, exec_root: &Path) -> Result<Host> {
+    pub fn read(hierarchy: &Hierarchy, exec_root: &Path, rootless: bool) -> Result<Host> {
         let uname = rustix::system::uname();
         let kernel_release = uname.release().to_string_lossy().into_owned();
         let (operating_system, os_version) = os_release();
@@ -54,6 +57,7 @@ impl Host {
             apparmor,
             apparmor_default: apparmor && load_apparmor_profile(exec_root),
             in_userns: userns::is_inside(),
+            restrictions: rootless.then(|| crate::restrictions::read(hierarchy)),
             oom_score_adj_min: oom_score_adj_min(),
             kernel,
             kernel_release,
@@ -69,6 +73,24 @@ impl Host {
                 .lines()
                 .any(|l| l.starts_with("Seccomp:")),
         })
+    }
+
+    /// Refuses a request if `against` finds reasons in this host's restrictions.
+    pub fn admit<R: IntoIterator<Item = String>>(
+        &self,
+        against: impl FnOnce(&Restrictions) -> R,
+    ) -> Result<()> {
+        let refusal = self
+            .restrictions
+            .as_ref()
+            .map(against)
+            .and_then(restrictions::message);
+        refusal.map_or(Ok(()), |why| Err(invalid(why)))
+    }
+
+    /// Whether a process in the `host` network reaches the machine's loopback interface.
+    pub fn shares_loopback(&self) -> bool {
+        self.restrictions.is_none()
     }
 
     /// The name now: it may change while the daemon runs.

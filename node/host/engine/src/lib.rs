@@ -47,6 +47,7 @@ mod networks;
 pub mod pods;
 mod processes;
 mod project_files;
+mod restrictions;
 mod rootfs;
 mod roots;
 mod runtimes;

@@ -1,6 +1,7 @@
 //! Converts the limits of the API to those of `core/host`.
 
 use crate::error::{Result, system};
+use crate::host::Host;
 use oci_spec::runtime::{LinuxHugepageLimitBuilder, LinuxResources};
 use shoal_api_types::container::{Resources, ThrottleDevice};
 use shoal_node_core_host::limit_support::Support;
@@ -29,8 +30,8 @@ pub fn limits(r: &Resources) -> Limits {
     }
 }
 
-/// Discards those limits of a build step that the host cannot enforce, and returns the warnings.
-pub fn discard_unsupported(support: &Support, step: &mut Limits) -> Vec<String> {
+/// Discards those limits of a build step that the host cannot enforce, and returns the warnings. A rootless host refuses them.
+pub fn discard_unsupported(host: &Host, support: &Support, step: &mut Limits) -> Result<Vec<String>> {
     let mut asked = Resources {
         memory: step.memory,
         memory_reservation: step.memory_reservation,
@@ -49,12 +50,13 @@ pub fn discard_unsupported(support: &Support, step: &mut Limits) -> Vec<String> 
         blkio_weight: step.blkio_weight,
         ..Resources::default()
     };
+    host.admit(|own| own.against_limits(&asked))?;
     let warnings = support.discard(&mut asked);
     *step = Limits {
         devices: std::mem::take(&mut step.devices),
         ..limits(&asked)
     };
-    warnings
+    Ok(warnings)
 }
 
 /// With the devices that are named, looked up on this host.

@@ -5,6 +5,7 @@ use crate::clock;
 use crate::error::{Result, forbidden, invalid, not_found};
 use crate::events::Events;
 use crate::filters::Patterns;
+use crate::host::Host;
 use crate::metrics::METRICS;
 use crate::state::{Input, Registry};
 use async_trait::async_trait;
@@ -15,12 +16,14 @@ use shoal_node_core_host::lifecycle::Time;
 use shoal_node_networks::{Driver, NetworkRecord, NetworkTable, requested_endpoint};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 #[derive(Clone)]
 pub struct Networks {
     table: NetworkTable,
     registry: Registry,
     events: Events,
+    host: Arc<Host>,
 }
 
 const INVALID_DANGLING: &str =
@@ -84,11 +87,12 @@ impl Networks {
         }
     }
 
-    pub(crate) fn new(table: NetworkTable, registry: Registry, events: Events) -> Self {
+    pub(crate) fn new(table: NetworkTable, registry: Registry, events: Events, host: Host) -> Self {
         Networks {
             table,
             registry,
             events,
+            host: Arc::new(host),
         }
     }
 
@@ -158,6 +162,15 @@ impl api::Networks for Networks {
     }
 
     async fn create(&self, request: NetworkCreateRequest) -> Result<NetworkCreateResponse> {
+        let template = request
+            .config_from
+            .as_ref()
+            .and_then(|from| self.table.find(&from.network).ok());
+        if request.options.contains_key("parent")
+            || template.is_some_and(|template| template.options.contains_key("parent"))
+        {
+            self.host.admit(|own| own.against_parent(&request.driver))?;
+        }
         let table = self.table.clone();
         let create = blocking(move || table.create(request));
         let record = METRICS.network_actions.time("create", create).await?;

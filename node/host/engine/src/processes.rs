@@ -59,6 +59,10 @@ impl Processes {
             daemon_in_userns: host.in_userns,
             ..process.input
         };
+        launch::adapt_to_userns(&mut input);
+        if !host.shares_loopback() {
+            launch::replace_resolv_conf(&mut input.mounts, &process.run_dir)?;
+        }
         let rights = &mut input.process.rights;
         let known = caps::resolve(&[], &[], true, host.last_cap).map_err(invalid)?;
         rights.caps.retain(|cap| known.contains(cap));

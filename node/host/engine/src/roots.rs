@@ -1,8 +1,10 @@
 //! Where the layers of each container's root file system are.
 
+use crate::config::Config;
 use crate::error::{Result, failed};
 use crate::shared_folders::SharedFolders;
 use crate::state::Record;
+use shoal_node_core_host::docker_paths::Source;
 use shoal_node_drivers_images::{self as images, Images};
 use shoal_node_drivers_runtime::skeleton;
 use shoal_node_drivers_shim::Rootfs;
@@ -17,16 +19,27 @@ pub struct Roots {
     skeleton: PathBuf,
     /// For temporary mount points.
     tmp: PathBuf,
+    docker_socket: Option<PathBuf>,
 }
 
 impl Roots {
-    pub fn new(images: Images, data_root: &Path, shared_folders: SharedFolders) -> Self {
+    pub fn new(images: Images, config: &Config) -> Self {
+        let data_root = &config.data_root;
         Roots {
             images,
             data_root: data_root.into(),
-            shared_folders,
+            shared_folders: config.shared_folders.clone(),
             skeleton: data_root.join("skeleton"),
             tmp: data_root.join("tmp"),
+            docker_socket: config.docker_socket.clone(),
+        }
+    }
+
+    /// Decides what a bind gets if its clean `source` is one of Docker's own paths.
+    pub fn bind_source(&self, source: &str, read_only: bool) -> Source {
+        match (source, &self.docker_socket) {
+            ("/var/run/docker.sock" | "/run/docker.sock", Some(ours)) => Source::Redirected(ours.clone()),
+            _ => shoal_node_volumes::bind_source(source, read_only, &self.data_root),
         }
     }
 

@@ -12,6 +12,7 @@ use shoal_api_types::volume::*;
 use shoal_api_types::{Dict, Filters, Slice};
 use shoal_node_core_host::labels::{self, Place};
 use shoal_node_core_host::patterns::Patterns;
+use shoal_node_core_host::restrictions::{self, Restrictions};
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ pub struct Volumes {
     pub(super) table: VolumeTable,
     pub(super) host_paths: HostPaths,
     pub(super) services: Arc<RwLock<Option<Arc<dyn ServiceVolumes>>>>,
+    restrictions: Option<Arc<Restrictions>>,
 }
 
 impl Volumes {
@@ -29,6 +31,14 @@ impl Volumes {
             table,
             host_paths: HostPaths::default(),
             services: Arc::default(),
+            restrictions: None,
+        }
+    }
+
+    pub fn with_restrictions(self, restrictions: Option<Restrictions>) -> Self {
+        Volumes {
+            restrictions: restrictions.map(Arc::new),
+            ..self
         }
     }
 
@@ -204,6 +214,11 @@ impl api::Volumes for Volumes {
     }
 
     async fn create(&self, request: VolumeCreateRequest) -> Result<Volume> {
+        if let (Some(own), Some(options)) = (&self.restrictions, &request.driver_opts.0)
+            && let Some(why) = restrictions::message(own.against_volume(&request.driver, options))
+        {
+            return Err(Error::invalid(format!("create {}: {why}", request.name)));
+        }
         let mut wanted = VolumeRequest::new(request.driver, request.labels, request.driver_opts);
         let name = match request.name.as_str() {
             "" => {

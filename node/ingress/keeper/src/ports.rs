@@ -46,6 +46,10 @@ impl Ports {
                     "port {port} is in use by {}: stop it, or choose another port with \"shoal ingress enable {flag}\"",
                     self.owner(port, containers).await
                 )),
+                Err(Errno::ACCESS) => errors.push(format!(
+                    "could not listen on port {port}: permission denied; on a rootless node, set the sysctl \
+                     net.ipv4.ip_unprivileged_port_start={port}, or choose another port with \"shoal ingress enable {flag}\""
+                )),
                 Err(error) => errors.push(format!("could not listen on port {port}: {error}")),
             }
         }

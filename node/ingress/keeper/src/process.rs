@@ -175,6 +175,7 @@ impl Run {
         create_private(&root)?;
         fs::set_permissions(&root, Permissions::from_mode(0o755))?;
         create_private(&control)?;
+        shoal_node_os::userns::check_ids(USER, USER)?;
         chown(&control, Some(USER), Some(USER))?;
         // A full or read-only disk must not keep the proxy from starting.
         let open = |()| fs::File::options().create(true).append(true).open(&path);

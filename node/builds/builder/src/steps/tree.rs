@@ -173,6 +173,8 @@ impl Target {
             false => Owner::resolve(given, accounts),
         };
         let owner = owner.map_err(Error::failed)?;
+        shoal_node_os::userns::check_ids(owner.uid, owner.gid)
+            .map_err(|e| Error::failed(format!("could not set the owner {given}: {e}")))?;
         warnings.extend(owner.warnings);
         Ok(Some((owner.uid, owner.gid)))
     }

@@ -11,7 +11,9 @@ use async_trait::async_trait;
 use shoal_api_backend::{Error, ReplicaMoves, Result, Services, UpdateService};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
-use shoal_node_core_cluster::{allocator, defaults, explain, node_loss, secret_versions, validate, volumes};
+use shoal_node_core_cluster::{
+    allocator, closed_ports, defaults, explain, node_loss, secret_versions, validate, volumes,
+};
 use shoal_node_core_ingress as ingress;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::UpdateState;
@@ -63,6 +65,7 @@ impl Services for Control {
         let decide = |state| self.creation(state, &id, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
         notes.extend(ingress::check::warning(&self.manager.ledger.state(), &id));
+        notes.extend(closed_ports::warnings(&self.manager.ledger.state(), &spec));
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
             warnings: with_warnings(labels::service_warnings(&spec, None), warning, notes),
@@ -92,6 +95,10 @@ impl Services for Control {
         if let Some(old) = &old {
             notes.extend(ingress::check::warning(&self.manager.ledger.state(), &old.id));
         }
+        notes.extend(
+            next.into_iter()
+                .flat_map(|next| closed_ports::warnings(&self.manager.ledger.state(), next)),
+        );
         Ok(api::ServiceUpdateResponse {
             warnings: with_warnings(
                 match options.rollback.as_str() {
@@ -298,6 +305,7 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
     let new_labels = labels::check_service(spec, old)?;
     validate::service(&new_labels).map_err(|e| invalid_argument(&e.to_string()))?;
     require_ingress(state, spec, old)?;
+    closed_ports::check(state, spec, old).map_err(|why| invalid_argument(&why))?;
     service_actions::check_labels(state, spec, old)?;
     validate::protection(spec, old).map_err(|e| invalid_argument(&e.to_string()))?;
     node_loss::check(spec).map_err(|e| invalid_argument(&e.to_string()))?;

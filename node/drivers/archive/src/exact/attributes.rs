@@ -9,7 +9,7 @@ use shoal_node_os::xattrs::{self, Xattr};
 
 use crate::error::{Error, Result};
 
-const ACL: &[u8] = b"system.posix_acl_";
+pub(crate) const ACL: &[u8] = b"system.posix_acl_";
 /// GNU tar's escapes in names, since a PAX key ends at `=`.
 const ESCAPES: [(u8, &[u8]); 2] = [(b'%', b"%25"), (b'=', b"%3D")];
 
@@ -22,7 +22,7 @@ pub(crate) enum Scope {
 }
 
 impl Scope {
-    fn includes(self, name: &[u8]) -> bool {
+    pub(crate) fn includes(self, name: &[u8]) -> bool {
         let has = |prefix: &[u8]| name.starts_with(prefix);
         match self {
             // Each host assigns its own.

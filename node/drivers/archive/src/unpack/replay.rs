@@ -14,7 +14,7 @@ use shoal_node_core_host::tarball::{Member, Tar};
 use shoal_node_os::descriptor;
 
 use super::exact::{receive, rename};
-use super::{COPY_BUFFER, read_error};
+use super::{COPY_BUFFER, read_error, storable};
 use crate::error::{Error, Result};
 use crate::exact::{Note, Versions, checksum};
 
@@ -33,6 +33,8 @@ pub struct Verified {
 pub fn verify(pass: impl Read) -> Result<Verified> {
     let (mut labels, mut growth_bytes) = (BTreeMap::new(), 0u64);
     scan(pass, |member, note| {
+        // A committed pass that cannot be applied would cost the copy its last point.
+        storable::check_exact(member)?;
         match note {
             Some(Note::Volume { labels: found }) => labels = found,
             Some(Note::Remove) => {}

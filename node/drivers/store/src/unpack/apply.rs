@@ -86,6 +86,13 @@ struct Later {
     bytes: usize,
 }
 
+fn check_owner(member: &Member) -> io::Result<()> {
+    userns::check_ids(member.uid, member.gid).map_err(|error| {
+        let path = String::from_utf8_lossy(&member.path);
+        io::Error::other(format!("set the owner of {path:?}: {error}"))
+    })
+}
+
 impl Applier<'_> {
     fn apply<R: BufRead>(&mut self, tar: &mut Tar<R>, member: &Member) -> io::Result<()> {
         let parts = beneath::clean(&member.path)?;
@@ -117,6 +124,7 @@ impl Applier<'_> {
         if let Some(hidden) = name.strip_prefix(WHITEOUT) {
             return whiteout(parent, hidden);
         }
+        check_owner(member)?;
         let present = match member.kind {
             // Seen when it is made.
             Kind::File => None,
@@ -240,6 +248,7 @@ impl Applier<'_> {
         if member.kind != Kind::Directory {
             return Err(damaged("the root of the layer is not a directory"));
         }
+        check_owner(member)?;
         fchown(
             &self.root,
             Some(Uid::from_raw(member.uid)),

@@ -11,6 +11,7 @@ impl Checks {
     /// What create and update refuse alike, and what they leave out with a warning because this kernel cannot do it.
     pub fn limits(&self, asked: &mut Resources, update: bool, warnings: &mut Vec<String>) -> Result<()> {
         let (hierarchy, host) = (&self.groups.hierarchy, &self.confinement.host);
+        host.admit(|own| own.against_limits(asked))?;
         // Unsupported limits are discarded before they are validated, as Docker does it.
         let support = &self.groups.support;
         support.check(asked).map_err(invalid)?;

@@ -67,6 +67,7 @@ use crate::events::Events;
 use crate::launch::TaskFiles;
 use crate::rootfs::Files;
 use crate::state::{Handle, Registry};
+use shoal_node_core_host::restrictions::Restrictions;
 use shoal_node_drivers_images::Images;
 use std::sync::Arc;
 
@@ -83,6 +84,15 @@ pub struct Containers {
 }
 
 impl Containers {
+    /// The current restrictions, if this host is rootless.
+    pub fn restrictions(&self) -> Option<Restrictions> {
+        let at_start = self.creator.checks.confinement.host.restrictions.clone()?;
+        Some(Restrictions {
+            port_min: crate::restrictions::port_min(),
+            ..at_start
+        })
+    }
+
     /// Files for containers of services' tasks.
     pub fn task_files(&self) -> TaskFiles {
         self.actors.starter.preparer.task_files.clone()

@@ -5,13 +5,13 @@ use super::create::Creator;
 use super::mount_checks::{bad, check, typed_tmpfs};
 use crate::error::{Result, invalid};
 use crate::ids;
+use crate::roots::Roots;
 use crate::state::{MountRecord, Record};
 use crate::volumes::{Fill, LOCAL, VolumeRequest, VolumeTable};
 use shoal_api_types::container::{Config, HostConfig};
 use shoal_api_types::mount::{Mount, MountPoint, MountType};
 use shoal_node_core_host::binds::{self, Bind};
 use shoal_node_core_host::docker_paths::Source;
-use shoal_node_volumes::bind_source;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -74,9 +74,9 @@ struct Resolver<'a> {
     read_only_non_recursive: bool,
 }
 
-fn check_bind_source(mount: &Mount, data_root: &Path) -> Result<()> {
+fn check_bind_source(mount: &Mount, roots: &Roots) -> Result<()> {
     let source = binds::clean(&mount.source);
-    let (path, hint) = match bind_source(&source, mount.read_only, data_root) {
+    let (path, hint) = match roots.bind_source(&source, mount.read_only) {
         Source::Redirected(ours) | Source::Hiding(ours, _) => (ours, String::new()),
         Source::Misleading(warning) => (source.as_str().into(), format!("; {warning}")),
         Source::Unrelated => (source.as_str().into(), String::new()),
@@ -107,7 +107,7 @@ impl Resolver<'_> {
         for mount in host.mounts.iter() {
             check(mount)?;
             if mount.kind == MountType::Bind {
-                check_bind_source(mount, &self.creator.roots.data_root)?;
+                check_bind_source(mount, &self.creator.roots)?;
             }
         }
         for from in host.volumes_from.iter() {
@@ -171,11 +171,11 @@ impl Resolver<'_> {
             .iter_mut()
             .filter(|m| m.point.kind == MountType::Bind)
         {
-            let warning = match bind_source(
-                &binds::clean(&mount.point.source),
-                !mount.point.rw,
-                &self.creator.roots.data_root,
-            ) {
+            let warning = match self
+                .creator
+                .roots
+                .bind_source(&binds::clean(&mount.point.source), !mount.point.rw)
+            {
                 Source::Unrelated => continue,
                 Source::Redirected(ours) => {
                     mount.redirect(&ours);

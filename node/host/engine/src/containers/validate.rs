@@ -8,7 +8,7 @@ use crate::runtimes;
 use shoal_api_types::container::{Config, HostConfig};
 use shoal_api_types::go::parse_bool;
 use shoal_node_core_host::lifecycle::Policy;
-use shoal_node_core_host::{binds, caps, devices, ports, signals};
+use shoal_node_core_host::{binds, caps, devices, ports, restrictions, signals};
 use std::sync::Arc;
 
 /// What this host can do, and what the daemon's settings say of containers that do not ask.
@@ -54,6 +54,9 @@ impl Checks {
         }
         caps::normalize(&host.cap_add, "CapAdd").map_err(invalid)?;
         caps::normalize(&host.cap_drop, "CapDrop").map_err(invalid)?;
+        self.confinement.host.admit(|own| own.against_container(host))?;
+        let own = self.confinement.host.restrictions.iter();
+        warnings.extend(restrictions::message(own.flat_map(|own| own.warnings(host))));
         self.limits(&mut host.resources, false, &mut warnings)?;
         for rule in host.resources.device_cgroup_rules.iter() {
             devices::parse_rule(rule).map_err(invalid)?;

@@ -3,7 +3,9 @@
 use super::namespaces::Network;
 use crate::error::{Result, io};
 use crate::files;
+use crate::host::Host;
 use crate::state::{Record, Registry};
+use shoal_node_core_host::ocispec::Mount;
 use shoal_node_core_network::resolvconf::{self, Namespace};
 use shoal_node_networks::{Endpoint, HOST_FILE, NetworkTable, dns_overrides, has_ipv6_loopback};
 use std::net::IpAddr;
@@ -20,6 +22,7 @@ const RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
 
 /// Writes what this start needs; answers what is to be mounted where.
 pub fn write(
+    host: &Host,
     registry: &Registry,
     networks: &NetworkTable,
     record: &Record,
@@ -51,12 +54,30 @@ pub fn write(
     };
     put(HOSTNAME, format!("{}\n", record.config.hostname))?;
     put(HOSTS, hosts(registry, networks, record, from, endpoints))?;
-    put(RESOLV_CONF, resolv_conf(record, namespace(from, endpoints)))?;
+    let namespace = match namespace(from, endpoints) {
+        Namespace::Host if !host.shares_loopback() => Namespace::Own,
+        namespace => namespace,
+    };
+    put(RESOLV_CONF, resolv_conf(record, namespace))?;
     Ok(targets(
         dir.join(HOSTS),
         dir.join(HOSTNAME),
         dir.join(RESOLV_CONF),
     ))
+}
+
+/// Replaces binds of the host's `resolv.conf` with a file in `dir` that names no server on the host's loopback interface.
+pub fn replace_resolv_conf(mounts: &mut [Mount], dir: &Path) -> Result<()> {
+    for mount in mounts {
+        if let Mount::Given { source, .. } = mount
+            && source == Path::new(HOST_FILE)
+        {
+            *source = dir.join(RESOLV_CONF);
+            let text = resolv_conf(&Record::default(), Namespace::Own);
+            files::overwrite(source, text.as_bytes(), 0o644).map_err(io("write", source.display()))?;
+        }
+    }
+    Ok(())
 }
 
 fn targets(hosts: PathBuf, hostname: PathBuf, resolv_conf: PathBuf) -> Vec<(PathBuf, &'static str)> {

@@ -7,6 +7,7 @@
 //! What can go at the same time goes at the same time; the process waits at its gate until its network is there.
 
 mod container;
+mod daemon_userns;
 mod devices;
 pub(crate) mod environment;
 mod exec;
@@ -27,9 +28,10 @@ mod task_leases;
 mod tmpfs;
 
 pub use container::{Request, Starter};
+pub use daemon_userns::adapt as adapt_to_userns;
 pub use devices::{all as all_devices, asked as requested_devices};
 pub use exec::{ExecRequest, exec_process, exec_user};
-pub use files::{HOSTNAME, HOSTS, RESOLV_CONF, networks_changed, write as write_files};
+pub use files::{HOSTNAME, HOSTS, RESOLV_CONF, networks_changed, replace_resolv_conf, write as write_files};
 pub use identity::{Source, owner};
 pub use links::{ends as links, unlinked};
 pub use mounts::{Missing, mounts};

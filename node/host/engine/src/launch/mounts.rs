@@ -10,7 +10,6 @@ use shoal_node_core_host::binds;
 use shoal_node_core_host::docker_paths::Source;
 use shoal_node_core_host::ocispec::{Mount, ReadOnly};
 use shoal_node_core_host::subids::IdMap;
-use shoal_node_volumes::bind_source;
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, chown};
@@ -36,7 +35,7 @@ pub fn mounts(
     let mut out = Vec::with_capacity(record.mounts.len() + record.host.tmpfs.len());
     let mut table = None;
     for mount in &record.mounts {
-        let mount = &redirected(mount, &roots.data_root);
+        let mount = &redirected(mount, roots);
         // A plugin's volume that is not mounted is nowhere.
         if mount.point.kind == MountType::Volume
             && mount.point.source.is_empty()
@@ -86,10 +85,10 @@ pub fn mounts(
 }
 
 /// Docker's data may have been removed since the container was created.
-fn redirected(mount: &MountRecord, data_root: &Path) -> MountRecord {
+fn redirected(mount: &MountRecord, roots: &Roots) -> MountRecord {
     let mut mount = mount.clone();
     if mount.point.kind == MountType::Bind
-        && let Source::Redirected(ours) = bind_source(&mount.point.source, !mount.point.rw, data_root)
+        && let Source::Redirected(ours) = roots.bind_source(&mount.point.source, !mount.point.rw)
     {
         mount.redirect(&ours);
     }

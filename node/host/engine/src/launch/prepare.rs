@@ -77,6 +77,7 @@ impl Preparer {
         let input = Input {
             mounts,
             files: files::write(
+                &self.confinement.host,
                 &self.registry,
                 &self.networks,
                 record,
@@ -139,6 +140,10 @@ impl Preparer {
         granted: requests::Granted,
     ) -> Result<Input> {
         let (config, host) = (&record.config, &record.host);
+        // The user may have lost a controller or a ulimit since the container was created.
+        self.confinement
+            .host
+            .admit(|own| own.against_limits(&host.resources))?;
         let namespaces = namespaces::namespaces(&self.registry, &self.confinement, record, network)?;
         let mut devices = devices(record)?;
         devices.extend(granted.devices);

@@ -11,6 +11,7 @@ use shoal_node_core_host::ocispec::Rights;
 use shoal_node_core_host::subids::IdMap;
 use shoal_node_core_host::{caps, users};
 use shoal_node_drivers_runtime as runtime;
+use shoal_node_os::userns;
 
 pub struct Confinement {
     pub host: Host,
@@ -48,7 +49,7 @@ impl Confinement {
     /// Those of a process of this container that runs as `user` (empty: root).
     pub fn rights(&self, record: &Record, source: &Source, user: &str, privileged: bool) -> Result<Rights> {
         let host = &record.host;
-        let user = match &record.pod {
+        let user: users::User = match &record.pod {
             Some(pod) if user == record.config.user => pod.user.clone().into(),
             _ => users::resolve(
                 user,
@@ -58,6 +59,10 @@ impl Confinement {
             )
             .map_err(rejected)?,
         };
+        for gid in [&user.gid].into_iter().chain(&user.groups) {
+            userns::check_ids(user.uid, *gid)
+                .map_err(|error| invalid(format!("could not set the process's user: {error}")))?;
+        }
         let caps = caps::resolve(
             &host.cap_add,
             &host.cap_drop,

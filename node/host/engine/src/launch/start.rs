@@ -64,6 +64,7 @@ pub struct Described {
 impl Start {
     pub fn describe(self) -> Result<Described> {
         let mut input = self.input;
+        super::daemon_userns::adapt(&mut input);
         let mapped = input.ids.is_some();
         let (netns, joined) = match &self.network {
             Network::Host => (shim::Netns::Host, None),

@@ -70,6 +70,8 @@ pub(crate) fn file_mount(file: &TaskFile, ids: Option<&IdMap>) -> Result<Mount> 
         outside(file.uid, |ids| &ids.uids)?,
         outside(file.gid, |ids| &ids.gids)?,
     );
+    shoal_node_os::userns::check_ids(uid, gid)
+        .map_err(|error| invalid(format!("could not set the owner of {}: {error}", file.path)))?;
     Ok(Mount::Given {
         source: content::KIND.into(),
         kind: content::KIND.into(),

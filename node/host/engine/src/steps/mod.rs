@@ -94,7 +94,8 @@ impl Runner {
         let id = ids::new();
         let dir = self.dir.join(&id);
         let parent = step.sandbox.cgroup_parent.clone();
-        let warnings = crate::limits::discard_unsupported(&self.groups.support, &mut step.limits);
+        let host = &self.preparer.confinement.host;
+        let warnings = crate::limits::discard_unsupported(host, &self.groups.support, &mut step.limits)?;
         if !warnings.is_empty() {
             let text: String = warnings
                 .iter()
@@ -103,6 +104,7 @@ impl Runner {
             let _ = output.try_send((Stream::Err, text.into()));
         }
         let record = Arc::new(self.preparer.record(&id, &step));
+        host.admit(|own| own.against_limits(&record.host.resources))?;
         let mut endpoints = Vec::new();
         let begun = self.begin(step, &record, &dir, &mut endpoints, cancel).await;
         let ended = match begun {

@@ -165,8 +165,15 @@ impl Preparer {
             .collect::<Result<Vec<_>>>()?;
         launch::take_tmpfs_modes(&mut mounts, &image)?;
         mounts.append(&mut granted.mounts);
-        let mut files =
-            launch::write_files(&self.registry, &self.networks, record, dir, &network, endpoints)?;
+        let mut files = launch::write_files(
+            &self.confinement.host,
+            &self.registry,
+            &self.networks,
+            record,
+            dir,
+            &network,
+            endpoints,
+        )?;
         files.retain(|(_, target)| !step.hide_hostname || *target != HOSTNAME_FILE);
         if matches!(network, launch::Network::Of { .. }) {
             // Another container's, which a step must not write to.

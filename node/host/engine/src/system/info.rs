@@ -68,6 +68,9 @@ impl System {
             };
             security.push(format!("name=seccomp,profile={profile}"));
         }
+        if config.rootless {
+            security.push("name=rootless".into());
+        }
         if host.cgroup_v2 {
             security.push("name=cgroupns".into());
         }

@@ -10,6 +10,7 @@ pub mod plugins;
 pub mod ready;
 mod refusals;
 pub mod resources;
+pub mod rootless;
 
 use super::fleet::Load;
 use refusals::Refusals;
@@ -39,6 +40,7 @@ impl Pipeline {
             constraints::filter(task),
             platform::filter(task),
             plugins::filter(task),
+            Some(rootless::filter(task)),
             host_ports::filter(task),
             max_replicas::filter(task),
         ];
