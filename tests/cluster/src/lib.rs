@@ -84,10 +84,15 @@ impl Cluster {
 
     /// Every daemon has `tool` in its PATH.
     pub fn form_with_tool(managers: usize, workers: usize, tool: shoal_tests_harness::Tool) -> Cluster {
+        Cluster::form_prepared(managers, workers, |host| host.install(tool))
+    }
+
+    /// `prepare` gets each host before its daemon starts.
+    pub fn form_prepared(managers: usize, workers: usize, prepare: impl FnMut(&mut Host)) -> Cluster {
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
         let mut world = World::new();
         let mut hosts: Vec<Host> = (0..managers + workers).map(|_| world.host()).collect();
-        hosts.iter_mut().for_each(|host| host.install(tool));
+        hosts.iter_mut().for_each(prepare);
         Cluster::join(turn, world, hosts, managers, |_| Vec::new())
     }
 

@@ -39,6 +39,7 @@ fn make_busybox_tar() -> PathBuf {
     for (name, text) in files {
         std::fs::write(dir.join(name), text).expect("a file");
     }
+    run_ok(Command::new("chown").args(["-R", "0:0"]).arg(&dir));
     run_ok(
         Command::new("chown")
             .args(["-R", "1000:1000"])

@@ -1,8 +1,9 @@
 //! Hosts whose daemon runs as an ordinary user. The script `as-user` stands in for the login.
 
-use crate::{Host, Tool, cgroups, require};
+use crate::{Host, Tool, cgroups, require, run_ok};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::{DirBuilderExt, chown};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const AS_USER: &str = include_str!("../as-user");
@@ -71,8 +72,18 @@ impl Host {
         words
     }
 
+    /// Takes a controller away from the user of a host that has crashed. Only cgroup v1 has a tree for each.
+    pub fn withhold_controller(&self, name: &str) {
+        let group = Path::new(cgroups::ROOT).join(name).join(&self.netns);
+        assert!(
+            group.is_dir(),
+            "this test needs the {name} controller on cgroup v1"
+        );
+        run_ok(Command::new("chown").args(["-R", "0:0"]).arg(group));
+    }
+
     /// The cgroup that is delegated to the user, in each hierarchy.
-    pub fn user_cgroups(&self) -> Vec<std::path::PathBuf> {
+    pub fn user_cgroups(&self) -> Vec<PathBuf> {
         let mut groups = cgroups::top_level(&self.netns);
         groups.retain(|group| group.is_dir());
         groups

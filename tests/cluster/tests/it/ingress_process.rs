@@ -27,7 +27,7 @@ fn docker(host: &Host, line: &str) -> String {
     host.docker_ok(&line.split_whitespace().collect::<Vec<_>>())
 }
 
-fn create(host: &Host, name: &str, tls: &str, script: &str) {
+pub(crate) fn create(host: &Host, name: &str, tls: &str, script: &str) {
     let line = format!(
         "service create -d --no-resolve-image --stop-signal KILL --constraint node.hostname=={} --name {name} \
          -l shoal.http.host={name}.lan -l shoal.http.tls={tls} {IMAGE} sh -c",
@@ -36,14 +36,14 @@ fn create(host: &Host, name: &str, tls: &str, script: &str) {
     host.docker_ok(&line.split_whitespace().chain([script]).collect::<Vec<_>>());
 }
 
-fn enable(manager: &Host, mut settings: Value) {
+pub(crate) fn enable(manager: &Host, mut settings: Value) {
     settings["ACMEDirectory"] = "https://127.0.0.1:1/unused".into();
     let response = manager.api("POST", "/shoal/ingress/enable", Some(&settings));
     assert_eq!(response.status, 204, "{}", response.text());
 }
 
 /// Waits for the status of the only ingress node.
-fn await_status(manager: &Host, state: &str, error: &str) {
+pub(crate) fn await_status(manager: &Host, state: &str, error: &str) {
     eventually(&format!("the proxy is {state} {error}"), LIMIT, || {
         let node = &manager.api("GET", "/shoal/ingress", None).json()["Nodes"][0];
         (node["State"] == state && node["Error"].as_str()?.contains(error)).then_some(())
@@ -69,7 +69,7 @@ fn curl(host: &Host, address: &str, url: &str) -> Option<String> {
         .then(|| String::from_utf8_lossy(&output.stdout).into())
 }
 
-fn await_page(host: &Host, url: &str) {
+pub(crate) fn await_page(host: &Host, url: &str) {
     eventually(url, LIMIT, || curl(host, "127.0.0.1", url));
 }
 

@@ -18,14 +18,14 @@ fn shoal(host: &Host, line: &str) -> String {
 }
 
 #[track_caller]
-fn refused(host: &Host, line: &str, why: &str) {
+pub(crate) fn refused(host: &Host, line: &str, why: &str) {
     let out = run(&mut host.shoal_command(&words(line)));
     let text = String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned();
     assert!(!out.status.success(), "{line} succeeded: {text}");
     has(&text, why);
 }
 
-fn add_target(host: &Host, dir: &Path) {
+pub(crate) fn add_target(host: &Host, dir: &Path) {
     std::fs::create_dir_all(dir.join("store")).unwrap();
     std::fs::write(dir.join("key"), KEY).unwrap();
     shoal(

@@ -31,7 +31,11 @@ fn ballast(seed: u64) -> Vec<u8> {
 
 /// Waits for a state of the cluster's only standby copy.
 #[track_caller]
-fn await_status(c: &Cluster, what: &str, is_reached: impl Fn(&StandbyStatus) -> bool) -> StandbyStatus {
+pub(crate) fn await_status(
+    c: &Cluster,
+    what: &str,
+    is_reached: impl Fn(&StandbyStatus) -> bool,
+) -> StandbyStatus {
     let deadline = Instant::now() + 3 * LIMIT;
     loop {
         let response = c.hosts[0].api("GET", "/shoal/standbys", None).json();
@@ -50,7 +54,7 @@ fn await_status(c: &Cluster, what: &str, is_reached: impl Fn(&StandbyStatus) -> 
 
 /// Waits for a point that has all earlier writes. Returns the owner's and the standby's host.
 #[track_caller]
-fn await_point(c: &Cluster) -> (usize, usize) {
+pub(crate) fn await_point(c: &Cluster) -> (usize, usize) {
     let began = SystemTime::now();
     let is_new = |point: &StandbyPoint| point.taken_at > began.into();
     let status = await_status(c, "a new point", |status| {
@@ -93,7 +97,7 @@ fn received_bytes(host: &Host) -> usize {
         .sum()
 }
 
-fn lose_host(c: &mut Cluster, host: usize) {
+pub(crate) fn lose_host(c: &mut Cluster, host: usize) {
     c.hosts[host].crash();
     let inspect = format!("node inspect -f {{{{.Status.State}}}} {}", name(&c.hosts[host]));
     eventually("the node is down", LIMIT, || {
@@ -108,7 +112,7 @@ fn await_task_on(c: &Cluster, service: &str, host: usize) {
     });
 }
 
-fn promote_to(c: &Cluster, host: usize) {
+pub(crate) fn promote_to(c: &Cluster, host: usize) {
     run_ok(&mut shoal(&c.hosts[0], "service promote -y db.1"));
     await_task_on(c, "db", host);
 }
