@@ -174,7 +174,20 @@ def reference_root() -> Path:
 def start_ours(*arguments: str, respawn: bool = False) -> AbstractContextManager[Engine]:
     """Starts the shoald in SHOAL_TEST_BIN; with `respawn`, again whenever it exits."""
     daemon = [*(RESPAWN if respawn else ()), our_daemon(), *arguments]
-    return start("ours", Path("/"), lambda folder: [*daemon, *daemon_options(folder)])
+    return start("ours", Path("/"), lambda folder: [*_login(folder), *daemon, *daemon_options(folder)])
+
+
+def _login(folder: Path) -> list[str]:
+    """Under tests/harness/rootless-runner, makes the folder a home, and returns the prefix that runs a command as its user."""
+    if "SHOAL_TEST_ROOTLESS" not in os.environ:
+        return []
+    (folder / "xdg").symlink_to("/run")
+    (folder / "etc").mkdir()
+    (folder / "etc/passwd").write_text(f"tester:x:{os.getuid()}:{os.getgid()}::{folder}:/bin/sh\n")
+    for name in ("subuid", "subgid"):
+        (folder / "etc" / name).write_text("tester:1000000:65536\n")
+    script = Path(__file__).resolve().parents[1] / "harness/as-user"
+    return ["setpriv", "--reuid=0", str(script), str(folder), folder.name, str(Path(our_daemon()).parent)]
 
 
 def start_reference(*arguments: str) -> AbstractContextManager[Engine]:

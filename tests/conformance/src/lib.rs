@@ -103,6 +103,11 @@ impl Engine {
         self.host.as_mut()
     }
 
+    /// The directory for the sockets of plugins, unless this is the reference engine.
+    pub fn plugin_sockets(&self) -> Option<PathBuf> {
+        self.host.as_ref().map(Host::plugin_sockets)
+    }
+
     pub fn is_reference(&self) -> bool {
         self.host.is_none()
     }

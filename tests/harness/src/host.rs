@@ -27,6 +27,8 @@ pub struct Host {
     pub programs: Option<PathBuf>,
     /// Directories that the user of a rootless host can reach even below `/root`, besides that of the daemon.
     pub exposed: Vec<PathBuf>,
+    /// A program that root runs instead of the daemon, with the daemon's command line as its arguments.
+    pub wrapper: Option<PathBuf>,
 }
 
 impl Host {
@@ -44,6 +46,7 @@ impl Host {
             vars: Vec::new(),
             programs: None,
             exposed: Vec::new(),
+            wrapper: None,
         }
     }
 
@@ -137,6 +140,7 @@ impl Host {
             // With the descriptors of a program started by hand.
             .arg("ulimit -Sn 1024; echo \"$0\" > /proc/sys/kernel/hostname; exec \"$@\"")
             .arg(&self.name)
+            .args(&self.wrapper)
             .args(self.login())
             .arg(self.daemon_program())
             .arg("--data-root")

@@ -50,12 +50,43 @@ impl Host {
         self.dir().join("etc/subuid").exists()
     }
 
-    /// A command that the user of a rootless host runs.
+    /// A command that runs as the same user as the daemon.
     pub fn user_command(&self, program: impl AsRef<OsStr>) -> Command {
-        assert!(self.is_rootless(), "{} is not rootless", self.name);
         let mut command = self.command("setpriv");
         command.args(["--reuid=0", "--"]).args(self.login()).arg(program);
         command
+    }
+
+    /// A command that runs in the network namespace with the engine's bridges and firewall.
+    pub fn engine_command(&self, program: impl AsRef<OsStr>) -> Command {
+        let (Some(pid), Ok(netns)) = (
+            self.daemon_pid(),
+            self.dir().join("run/rootless/netns").read_link(),
+        ) else {
+            return self.command(program);
+        };
+        let mut command = Command::new("nsenter");
+        command
+            .arg(format!("--net=/proc/{pid}/root{}", netns.display()))
+            .arg("--")
+            .arg(program);
+        command
+    }
+
+    /// The directory in which the daemon looks for the sockets of plugins.
+    pub fn plugin_sockets(&self) -> PathBuf {
+        match self.is_rootless() {
+            true => self.dir().join("xdg/docker/plugins"),
+            false => "/run/docker/plugins".into(),
+        }
+    }
+
+    /// The existing cgroups with this name at the top of the daemon's hierarchies.
+    pub fn cgroups_named(&self, name: &str) -> Vec<PathBuf> {
+        let mut groups = cgroups::top_level(name);
+        groups.extend(self.user_cgroups().iter().map(|group| group.join(name)));
+        groups.retain(|group| group.is_dir());
+        groups
     }
 
     /// The prefix that runs a command as the daemon's user. It is empty for root.

@@ -111,6 +111,11 @@ fn yes() -> Value {
 
 fn host(world: &mut World, plugins: &[&Plugin]) -> Host {
     let mut host = world.host();
+    if host.is_rootless() {
+        let sockets = host.plugin_sockets();
+        std::fs::create_dir_all(sockets.parent().unwrap()).unwrap();
+        std::os::unix::fs::symlink("/run/docker/plugins", sockets).unwrap();
+    }
     for plugin in plugins {
         host.args.push(format!("--authorization-plugin={}", plugin.name));
     }

@@ -228,7 +228,7 @@ fn the_end_by_signals_and_a_second_daemon() {
         .parse()
         .expect("a pid");
     let out = host
-        .command(binary("shoald"))
+        .user_command(binary("shoald"))
         .args([
             "-H",
             "unix:///tmp/shoal-never.sock",
@@ -348,9 +348,13 @@ fn systemd_passes_the_socket_and_is_told() {
     told.set_read_timeout(Some(Duration::from_secs(20)))
         .expect("a timeout");
     let log = std::fs::File::create(host.dir().join("log")).expect("a log");
-    let mut command = Command::new("sh");
+    let mut command = host.user_command("sh");
     command
-        .args(["-c", "exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1; exec nsenter --net=/run/netns/$NETNS -- \"$@\"", "sh"])
+        .args([
+            "-c",
+            "exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1; exec \"$@\"",
+            "sh",
+        ])
         .arg(binary("shoald"))
         .args(["-H", "fd://"])
         .arg("--data-root")
@@ -359,7 +363,6 @@ fn systemd_passes_the_socket_and_is_told() {
         .arg(host.dir().join("run"))
         .arg("--pidfile")
         .arg(host.dir().join("shoald.pid"))
-        .env("NETNS", &host.netns)
         .env("NOTIFY_SOCKET", &notify)
         .stdin(Stdio::from(OwnedFd::from(listener)))
         .stderr(log);

@@ -2,7 +2,7 @@
 
 use crate::managed_plugins::{engine, host};
 use shoal_tests_conformance::{Engine, IMAGE};
-use shoal_tests_harness::{binary, eventually};
+use shoal_tests_harness::eventually;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -15,14 +15,13 @@ fn isolated() -> (Engine, PathBuf) {
     let (lib, wrapper) = (host.dir().join("lib"), host.dir().join("shoald"));
     fs::create_dir(&lib).unwrap();
     let script = format!(
-        "#!/bin/sh\nexec unshare --mount sh -ec 'mount --bind {} /var/lib; exec \"$@\"' sh {} \"$@\"\n",
-        lib.display(),
-        binary("shoald").display()
+        "#!/bin/sh\nexec unshare --mount sh -ec 'mount --bind {} /var/lib; exec \"$@\"' sh \"$@\"\n",
+        lib.display()
     );
     fs::write(&wrapper, script).unwrap();
     fs::set_permissions(&wrapper, PermissionsExt::from_mode(0o755)).unwrap();
     host.stop();
-    host.programs = Some(host.dir().into());
+    host.wrapper = Some(wrapper);
     host.start();
     e.sh(&["-v", "db:/v"], "echo ours >/v/f");
     (e, lib.join("docker"))

@@ -3,7 +3,7 @@
 use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{binary, eventually};
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
 const PATIENT: &str = "trap 'sleep 2; echo saved; exit 0' USR1; echo ready; while :; do sleep 0.1; done";
@@ -58,8 +58,9 @@ fn assert_stopped_in_order(e: &mut Engine, pids: &[String]) {
 }
 
 fn stop_containers(e: &mut Engine) -> Output {
-    let dir = e.host().unwrap().dir();
-    let mut shoald = Command::new(binary("shoald"));
+    let host = e.host().unwrap();
+    let dir = host.dir();
+    let mut shoald = host.user_command(binary("shoald"));
     shoald.arg("--stop-containers");
     shoald.arg("--exec-root").arg(dir.join("run"));
     shoald.arg("--config-file").arg(dir.join("daemon.json"));

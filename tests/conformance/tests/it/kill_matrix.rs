@@ -181,7 +181,7 @@ impl Kept {
         let host = e.host().expect("ours");
         let (root, run) = (host.data_root(), host.dir().join("run"));
         let count = |dir: &Path| files(dir).count();
-        let links = run_ok(host.command("ip").args(["-o", "link"]));
+        let links = run_ok(host.engine_command("ip").args(["-o", "link"]));
         let daemon = host.daemon_pid().expect("a daemon");
         let descriptors = std::fs::read_dir(format!("/proc/{daemon}/fd")).expect("descriptors");
         let targets = descriptors
@@ -361,7 +361,7 @@ fn nothing_left(e: &mut Engine, sid: &str, root: &std::path::Path) {
     let daemon = e.host().unwrap().daemon_pid().unwrap();
     let begun = Instant::now();
     loop {
-        let mine = format!("shoal-{sid}");
+        let mine = e.host().unwrap().cgroups_named(&format!("shoal-{sid}"));
         let shims: Vec<u32> = processes()
             .filter(|(pid, line)| {
                 *pid != daemon && line.contains("shoal-shim") && line.contains(&*root_of(root))
@@ -408,13 +408,10 @@ fn processes() -> impl Iterator<Item = (u32, String)> {
 }
 
 /// How many groups of containers there are below the daemon's own, in all trees.
-fn groups(mine: &str) -> usize {
+fn groups(parents: &[std::path::PathBuf]) -> usize {
     let mut count = 0;
-    let mut tops = vec![std::path::PathBuf::from("/sys/fs/cgroup")];
-    let trees = std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten();
-    tops.extend(trees.map(|f| f.path()).filter(|p| p.is_dir()));
-    for top in tops {
-        let entries = std::fs::read_dir(top.join(mine)).into_iter().flatten().flatten();
+    for parent in parents {
+        let entries = std::fs::read_dir(parent).into_iter().flatten().flatten();
         count += entries
             .filter(|f| f.path().is_dir() && f.file_name().len() == 64)
             .count();

@@ -275,7 +275,7 @@ fn journald_by_its_native_protocol() {
         mount -t tmpfs tmpfs /run
         mkdir -p /run/systemd/journal
         ln -s "$JOURNAL" /run/systemd/journal/socket
-        exec "$SHOALD" "$@"' sh "$@""#;
+        exec "$@"' sh "$@""#;
     crate::nested_daemon::wrap_daemon(host, script);
     host.start();
     let socket = UnixDatagram::bind(path).expect("a socket");

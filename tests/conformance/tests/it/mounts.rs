@@ -171,7 +171,7 @@ fn binds_of_what_is_missing_and_of_the_whole_host() {
     let mut e = Engine::start();
     let Some(host) = e.host() else { return };
     // Mounts propagate only from a shared root, which this machine may not have.
-    let script = r#"exec unshare --mount sh -ec 'mount --make-rshared /; exec "$SHOALD" "$@"' sh "$@""#;
+    let script = r#"exec unshare --mount sh -ec 'mount --make-rshared /; exec "$@"' sh "$@""#;
     crate::nested_daemon::wrap_daemon(host, script);
     host.start();
     let namespace = format!("--mount=/proc/{}/ns/mnt", host.daemon_pid().unwrap());
@@ -225,11 +225,11 @@ fn binds_of_what_is_missing_and_of_the_whole_host() {
     assert_eq!(word, "rslave");
     let later = dir.at("later");
     std::fs::create_dir(&later).unwrap();
-    run_ok(Command::new("nsenter").args([&namespace, "mount", "-t", "tmpfs", "later", &later]));
+    run_ok(Command::new("nsenter").args([&namespace, "--setuid=0", "mount", "-t", "tmpfs", "later", &later]));
     let seen = e
         .code(&["exec", &agent, "grep", "-c", "^later ", "/proc/mounts"])
         .1;
-    run_ok(Command::new("nsenter").args([&namespace, "umount", &later]));
+    run_ok(Command::new("nsenter").args([&namespace, "--setuid=0", "umount", &later]));
     let left = e
         .code(&["exec", &agent, "grep", "-c", "^later ", "/proc/mounts"])
         .1;

@@ -1,12 +1,12 @@
 //! A daemon that itself runs in a container: in a user namespace, on an overlay, or without some cgroup controllers.
 
 use shoal_tests_conformance::{Engine, IMAGE};
-use shoal_tests_harness::{Host, binary, busybox_tar, eventually, run_ok};
+use shoal_tests_harness::{Host, busybox_tar, eventually, run_ok};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 use std::time::Duration;
 
-/// Makes the host's next daemon start through a shell script, in which `$SHOALD` is the real program.
+/// Makes the host's next daemon start through a shell script, whose arguments are the real command line.
 pub fn wrap_daemon(host: &mut Host, script: &str) {
     let dir = host.dir().join("wrapper");
     std::fs::create_dir_all(&dir).unwrap();
@@ -14,16 +14,14 @@ pub fn wrap_daemon(host: &mut Host, script: &str) {
     std::fs::write(&wrapper, format!("#!/bin/sh -e\n{script}")).unwrap();
     std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755)).unwrap();
     host.stop();
-    host.vars
-        .push(("SHOALD".into(), binary("shoald").display().to_string()));
-    host.programs = Some(dir);
+    host.wrapper = Some(wrapper);
 }
 
 /// 65,536 ids, as in LXC. They map to themselves, so the cgroups and files of the test stay accessible.
 const IN_USER_NAMESPACE: &str = r#"
 unshare --user sh -ec '
     until grep -q . /proc/self/uid_map; do sleep 0.05; done
-    exec unshare --mount --net --uts --ipc sh -ec "ip link set lo up; exec \"\$SHOALD\" \"\$@\"" sh "$@"' sh "$@" &
+    exec unshare --mount --net --uts --ipc sh -ec "ip link set lo up; exec \"\$@\"" sh "$@"' sh "$@" &
 until [ "$(readlink /proc/$!/ns/user)" != "$(readlink /proc/$$/ns/user)" ]; do sleep 0.05; done
 echo '0 0 65536' > /proc/$!/gid_map
 echo '0 0 65536' > /proc/$!/uid_map
@@ -139,7 +137,7 @@ cd "$(dirname "$0")"
 mkdir lower upper work
 exec unshare --mount sh -ec '
     mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work ../data
-    exec "$SHOALD" "$@"' sh "$@"
+    exec "$@"' sh "$@"
 "#;
     wrap_daemon(host, script);
     host.spawn();
@@ -171,7 +169,8 @@ fn limits_without_a_controller_are_discarded_with_a_warning_on_cgroup_v1() {
     ]
     .concat());
     let host = e.host().unwrap();
-    let script = r#"exec unshare --mount sh -ec 'cd /sys/fs/cgroup; umount memory pids cpuset; exec "$SHOALD" "$@"' sh "$@""#;
+    let script =
+        r#"exec unshare --mount sh -ec 'cd /sys/fs/cgroup; umount memory pids cpuset; exec "$@"' sh "$@""#;
     wrap_daemon(host, script);
     host.start();
     e.ok(&["start", "stored"]);

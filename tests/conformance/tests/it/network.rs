@@ -128,7 +128,7 @@ fn the_firewall_comes_back_when_somebody_deletes_it() {
     let Some(host) = e.host() else { return };
     let table = format!("shoal-{}", host.short_id().unwrap());
     let list = |host: &shoal_tests_harness::Host| {
-        host.command("nft")
+        host.engine_command("nft")
             .args(["list", "table", "inet", &table])
             .output()
             .unwrap()
@@ -139,7 +139,7 @@ fn the_firewall_comes_back_when_somebody_deletes_it() {
         String::from_utf8_lossy(&list(host).stderr)
     );
     assert!(
-        host.command("nft")
+        host.engine_command("nft")
             .args(["delete", "table", "inet", &table])
             .status()
             .unwrap()
@@ -176,7 +176,11 @@ fn a_deleted_bridge_is_back_at_once_with_the_ports_of_running_containers() {
     let host = e.host().expect("our own daemon");
     let url = format!("http://{}:18082/", host.address);
     for damage in ["link del docker0", "link set docker0 down"] {
-        let done = host.command("ip").args(damage.split(' ')).status().unwrap();
+        let done = host
+            .engine_command("ip")
+            .args(damage.split(' '))
+            .status()
+            .unwrap();
         assert!(done.success(), "{damage}");
         // Far less than the pause between two looks.
         shoal_tests_harness::eventually(damage, Duration::from_secs(20), || {

@@ -13,6 +13,7 @@ const PLUGIN: &str = include_str!("volume_plugin.py");
 struct Plugin {
     process: Child,
     name: String,
+    socket: PathBuf,
     root: PathBuf,
     /// The engine is the one that all cases share: it asks every plugin that it ever met when it lists volumes, and waits
     /// 15 s for each that has gone.
@@ -34,7 +35,7 @@ impl Plugin {
         } else {
             PathBuf::from("/")
         };
-        let sockets = outside.join("run/docker/plugins");
+        let sockets = e.plugin_sockets().unwrap_or(outside.join("run/docker/plugins"));
         std::fs::create_dir_all(&sockets).expect("a directory for sockets");
         let (socket, root) = (
             sockets.join(format!("{name}.sock")),
@@ -57,6 +58,7 @@ impl Plugin {
         Plugin {
             process,
             name,
+            socket,
             root,
             stays: e.is_reference(),
         }
@@ -73,7 +75,7 @@ impl Plugin {
                     &json!({"Name": volume}).to_string(),
                     "--unix-socket",
                 ])
-                .arg(format!("/run/docker/plugins/{}.sock", self.name))
+                .arg(&self.socket)
                 .arg(format!("http://plugin/VolumeDriver.{method}")),
         );
     }
@@ -345,7 +347,7 @@ fn a_removal_succeeds_only_if_the_plugin_removes() {
     plugin.process.kill().expect("killed");
     plugin.process.wait().expect("ended");
     let (code, _, error) = e.code(&["volume", "rm", "kept"]);
-    std::fs::remove_file(format!("/run/docker/plugins/{}.sock", plugin.name)).expect("the socket");
+    std::fs::remove_file(&plugin.socket).expect("the socket");
     std::fs::remove_file(plugin.root.with_extension("log")).expect("the log");
     std::fs::remove_dir_all(&plugin.root).expect("the volumes");
     assert!(code != 0 && error.contains("cannot reach plugin"), "{error}");

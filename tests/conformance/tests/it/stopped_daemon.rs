@@ -4,18 +4,8 @@ use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{Host, run_ok};
 use std::path::{Path, PathBuf};
 
-/// The daemon's control groups, in all trees.
-fn groups(sid: &str) -> Vec<PathBuf> {
-    let top = Path::new("/sys/fs/cgroup");
-    let trees = std::fs::read_dir(top).unwrap().flatten().map(|tree| tree.path());
-    let groups = trees
-        .chain([top.to_owned()])
-        .map(|tree| tree.join(format!("shoal-{sid}")));
-    groups.filter(|group| group.exists()).collect()
-}
-
 fn tables(host: &Host) -> String {
-    run_ok(host.command("nft").args(["list", "tables"]))
+    run_ok(host.engine_command("nft").args(["list", "tables"]))
 }
 
 #[test]
@@ -24,7 +14,8 @@ fn a_stopped_daemon_leaves_containers_what_they_need_and_nothing_else() {
     let mut e = Engine::start();
     let Some(host) = e.host() else { return };
     let sid = host.short_id().unwrap();
-    assert!(!groups(&sid).is_empty());
+    let parent = format!("shoal-{sid}");
+    assert!(!host.cgroups_named(&parent).is_empty());
     host.docker_ok(&["network", "create", "own"]);
     host.docker_ok(&["run", "--rm", "--network", "own", IMAGE, "true"]);
     let socket = format!("{}:/var/run/docker.sock:ro", host.socket().display());
@@ -32,7 +23,7 @@ fn a_stopped_daemon_leaves_containers_what_they_need_and_nothing_else() {
         "run", "-d", "--name", "lives", "-v", &socket, IMAGE, "sleep", "1000",
     ]);
     assert_eq!(host.stop(), Some(0));
-    assert!(!groups(&sid).is_empty(), "a container runs on");
+    assert!(!host.cgroups_named(&parent).is_empty(), "a container runs on");
     host.start();
     assert_eq!(host.docker_ok(&["exec", "lives", "echo", "alive"]), "alive");
     // What a container has mounted of the daemon before leads to the one that runs now.
@@ -43,9 +34,9 @@ fn a_stopped_daemon_leaves_containers_what_they_need_and_nothing_else() {
     host.docker_ok(&["rm", "-f", "lives"]);
     assert!(tables(host).contains(&sid));
     assert_eq!(host.stop(), Some(0));
-    assert_eq!(groups(&sid), [""; 0].map(PathBuf::from));
+    assert_eq!(host.cgroups_named(&parent), [""; 0].map(PathBuf::from));
     assert!(!tables(host).contains(&sid), "{}", tables(host));
-    let links = run_ok(host.command("ip").args(["-o", "link"]));
+    let links = run_ok(host.engine_command("ip").args(["-o", "link"]));
     assert!(!links.contains("docker0") && !links.contains("br-"), "{links}");
     // Nor does one that cannot start.
     host.args.push("--userns-remap=nosuchuser".into());
@@ -54,5 +45,5 @@ fn a_stopped_daemon_leaves_containers_what_they_need_and_nothing_else() {
         (host.log().contains("nosuchuser") && host.processes().is_empty()).then(|| host.stop())
     });
     assert_eq!(code, Some(1), "{}", host.log());
-    assert_eq!(groups(&sid), [""; 0].map(PathBuf::from));
+    assert_eq!(host.cgroups_named(&parent), [""; 0].map(PathBuf::from));
 }

@@ -3,6 +3,7 @@
 use super::*;
 use shoal_tests_conformance::{Web, tar};
 use shoal_tests_harness::request_raw;
+use std::os::unix::fs::MetadataExt;
 use std::process::Stdio;
 
 /// Serves the blobs of a stored plugin. The repository's name selects what happens to the layer.
@@ -39,11 +40,20 @@ fn a_failed_install_or_upgrade_leaves_only_the_old_plugin() {
     let mut e = Engine::ours();
     let registry = registry(&e);
     assert_stored(&e, 0);
+    // A rootless daemon sees later mounts only if the machine's are shared.
+    e.host().unwrap().stop();
     run_ok(
-        Command::new("mount")
+        Command::new("setpriv")
+            .args([
+                "--reuid=0",
+                "mount",
+                "-o",
+                &format!("uid={0},gid={0}", store(&e).metadata().unwrap().uid()),
+            ])
             .args(["-t", "tmpfs", "-o", "size=1m", "small"])
             .arg(store(&e)),
     );
+    e.host().unwrap().start();
     e.ok(&["plugin", "create", "p", &source(&e, "1")]);
     let commands = |e: &Engine, fault: &str| {
         let remote = format!("127.0.0.1:{}/{fault}", registry.port);

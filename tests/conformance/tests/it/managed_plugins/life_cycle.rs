@@ -239,7 +239,7 @@ fn a_plugin_outlives_the_daemon_and_brackets_its_containers() {
 
     host(&mut e).kill();
     let (exec_root, config) = (scratch(&e).join("run"), scratch(&e).join("daemon.json"));
-    let mut stop = host(&mut e).command(binary("shoald"));
+    let mut stop = host(&mut e).user_command(binary("shoald"));
     run_ok(
         stop.arg("--stop-containers")
             .arg("--exec-root")

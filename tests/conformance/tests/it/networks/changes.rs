@@ -194,7 +194,7 @@ fn the_default_bridge_closes_removed_links_and_keeps_link_local_subnets() {
     assert!(!connects(&host), "the link is closed");
 
     // The bridge outlives the daemon, with its address.
-    let addresses = |host: &Host| run_ok(host.command("ip").args(["address", "show", "docker0"]));
+    let addresses = |host: &Host| run_ok(host.engine_command("ip").args(["address", "show", "docker0"]));
     host.kill();
     host.start();
     assert!(addresses(&host).contains("fe80::1/64"));

@@ -1,11 +1,11 @@
 //! A daemon that is killed while it creates or removes networks leaves no bridge without a network.
 
 use super::shell::*;
-use shoal_tests_harness::{Host, World, eventually, request};
+use shoal_tests_harness::{Host, World, eventually, request, run_ok};
 use std::collections::BTreeSet;
 
 fn bridges(host: &Host) -> BTreeSet<String> {
-    let links = sh(host, "ip -br link show type bridge");
+    let links = run_ok(host.engine_command("ip").args(words("-br link show type bridge")));
     let names = links
         .lines()
         .filter_map(|line| line.split(' ').next()?.strip_prefix("br-"));

@@ -75,7 +75,12 @@ fn the_host_and_a_killed_daemon_keep_networks_as_they_were() {
     assert!(!answered(host, "late") && answered(host, "k1"));
     // Somebody tears at the kernel: it is whole again within seconds, and no container was restarted.
     let link = run(host, &["exec", "k1", "cat", "/sys/class/net/eth0/iflink"]);
-    let links = host.command("ip").args(["-o", "link"]).output().unwrap().stdout;
+    let links = host
+        .engine_command("ip")
+        .args(["-o", "link"])
+        .output()
+        .unwrap()
+        .stdout;
     let links = String::from_utf8_lossy(&links).into_owned();
     let veth = links
         .lines()
@@ -109,6 +114,11 @@ fn the_host_and_a_killed_daemon_keep_networks_as_they_were() {
     assert!(answered(host, "k1"));
     run(host, &["rm", "-f", "k1", "k2"]);
     run(host, &["network", "rm", "keepa", "keepb"]);
-    let left = host.command("ip").args(["-o", "link"]).output().unwrap().stdout;
+    let left = host
+        .engine_command("ip")
+        .args(["-o", "link"])
+        .output()
+        .unwrap()
+        .stdout;
     assert!(!String::from_utf8_lossy(&left).contains(&bridge));
 }

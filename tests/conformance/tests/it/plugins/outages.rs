@@ -87,7 +87,7 @@ fn a_failed_lookup_never_separates_container_and_volume() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_missed_or_refused_unmount_is_repeated() {
     let (mut e, plugin) = running("unmount");
-    let socket = std::path::PathBuf::from(format!("/run/docker/plugins/{}.sock", plugin.name));
+    let socket = plugin.socket.clone();
     let hidden = socket.with_extension("hidden");
     fs::rename(&socket, &hidden).unwrap();
     e.ok(&["stop", "-t0", "app"]);
