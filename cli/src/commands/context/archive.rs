@@ -50,16 +50,20 @@ pub fn unpack(input: impl Read) -> Result<Context> {
 
 fn read_files(bytes: &[u8]) -> Option<BTreeMap<String, Vec<u8>>> {
     let mut files = BTreeMap::new();
-    for entry in tar::Archive::new(bytes).entries().ok()? {
+    // The docker CLI omits the last padding and the end marker.
+    let padded = bytes.chain([0; 1536].as_slice());
+    for entry in tar::Archive::new(padded).entries().ok()? {
         let mut entry = entry.ok()?;
+        if entry.raw_file_position().saturating_add(entry.size()) > bytes.len() as u64 {
+            return None;
+        }
         if entry.header().entry_type().is_file() {
             let mut content = Vec::new();
             entry.read_to_end(&mut content).ok()?;
             files.insert(String::from_utf8_lossy(&entry.path_bytes()).into_owned(), content);
         }
     }
-    // Without the end marker, a key may have been cut off.
-    bytes.ends_with(&[0; 1024]).then_some(files)
+    Some(files)
 }
 
 #[cfg(test)]
@@ -72,7 +76,8 @@ mod tests {
         context.tls.insert("key.pem", b"key".to_vec());
         let bytes = pack(&context).unwrap();
         assert_eq!(unpack(bytes.as_slice()).unwrap().tls, context.tls);
-        assert!(unpack(&bytes[..1024]).is_err());
+        let end = 3 * 512 + "key".len();
+        assert!(unpack(&bytes[..end]).is_ok() && unpack(&bytes[..end - 1]).is_err());
         shoal_tests_mutate::mutations(&[bytes, context.meta().to_string().into()], 2000, |bytes| {
             let _ = unpack(bytes).map(|context| pack(&context));
             let _ = Context::from_meta(bytes.to_vec()).map(|context| context.meta());
