@@ -118,9 +118,9 @@ impl Host {
             if line.is_empty() {
                 return Ok(());
             }
-            if line != shown {
+            if line != shown && !line.ends_with(':') {
                 // Package managers redraw their line.
-                self.report(line.rsplit('\r').next().unwrap_or_default().trim_end_matches(':'));
+                self.report(line.rsplit('\r').next().unwrap_or_default());
                 shown = line;
             }
         }

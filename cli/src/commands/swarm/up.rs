@@ -149,10 +149,15 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
 
 /// Adds to an error or an interruption how things stand.
 async fn phase<T>(state: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let mut work = std::pin::pin!(work);
     let (code, message) = tokio::select! {
         biased;
-        code = interruption() => (code, "interrupted".into()),
-        result = work => match result {
+        code = interruption() => {
+            // An ssh that prompts for a passphrase must restore the terminal before it is killed.
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            (code, "interrupted".into())
+        }
+        result = &mut work => match result {
             Ok(value) => return Ok(value),
             Err(error) => (1, format!("{error:#}")),
         },

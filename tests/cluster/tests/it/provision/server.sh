@@ -60,6 +60,8 @@ mount --bind host/data /var/lib/shoal
 rm -rf /etc/shoal /etc/docker /etc/ufw /etc/shadow /etc/gshadow /etc/sudo* /etc/hosts
 printf '%s:*:%s:%s::/run/test/home:/bin/sh\n' root 0 0 sshd 100 100 admin 1000 100 guest 1001 100 >/etc/passwd
 printf '%s:x:%s:\n' root 0 users 100 >/etc/group
+# systemd's module would report root as locked.
+printf '%s: files\n' passwd group shadow hosts >/etc/nsswitch.conf
 echo "127.0.0.1 localhost $1" >/etc/hosts
 printf '%s\n' 'Defaults !fqdn' 'admin ALL=(ALL) NOPASSWD: ALL' 'guest ALL=(ALL) ALL' >/etc/sudoers
 printf '%s required pam_permit.so\n' auth account session >/etc/pam.d/sudo
