@@ -16,6 +16,7 @@ use shoal_cli_platform::{file, interruption};
 use shoal_node_core_provision::Build;
 use shoal_node_core_provision::upgrade::claim::{self, Claim};
 use shoal_node_core_provision::upgrade::{health, order, version};
+use std::cell::Cell;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -24,7 +25,10 @@ const GRACE_NOT_RESTORED: &str = "The grace period may still be 3 minutes, so a 
 
 /// Returns the exit code.
 pub async fn run(options: &Options<'_>) -> Result<u8> {
-    let hosts = Host::connect(&survey::destinations(options).await?).await;
+    let mut destinations = survey::destinations(options).await?;
+    // Among equals the context's node goes last, so that the user's commands still work after a failure.
+    destinations.sort_by_key(|one| one.url() == options.context.target().to_string());
+    let hosts = Host::connect(&destinations).await;
     let hosts = hosts.map_err(|error| {
         anyhow!("{error}\nNothing was changed. To leave a host out, name only the others.")
     })?;
@@ -166,6 +170,7 @@ async fn try_packages<'a>(
 /// second interruption.
 async fn run_claimed(rollout: &mut Rollout<'_>, abandoned: Option<&Claim>, lengthen: bool) -> Option<u8> {
     let (cluster, holder, ended) = (rollout.cluster, rollout.holder, Notify::new());
+    let is_taken = Cell::new(false);
     let renew = async {
         while tokio::time::timeout(RENEWAL_INTERVAL, ended.notified())
             .await
@@ -180,6 +185,7 @@ async fn run_claimed(rollout: &mut Rollout<'_>, abandoned: Option<&Claim>, lengt
             cluster
                 .update(|spec| claim::take(spec, holder, abandoned, lengthen))
                 .await?;
+            is_taken.set(true);
             rollout.run().await
         };
         let (code, mut result) = tokio::select! {
@@ -201,7 +207,12 @@ async fn run_claimed(rollout: &mut Rollout<'_>, abandoned: Option<&Claim>, lengt
             claim::release(spec, holder);
             Ok(())
         });
-        let Err(error) = released.await else { return code };
+        let Err(error) = released.await else {
+            if is_taken.get() && (lengthen || abandoned.is_some()) {
+                println!("Restored the grace period.");
+            }
+            return code;
+        };
         eprintln!("could not restore the cluster's settings: {error:#}");
         if lengthen {
             eprintln!("{GRACE_NOT_RESTORED}");

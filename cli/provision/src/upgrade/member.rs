@@ -9,7 +9,7 @@ use shoal_node_core_provision::{Build, Facts, Package};
 use std::time::Instant;
 use tokio::time::sleep;
 
-/// Has the node's id and its former version, which a broken daemon cannot report. It exists until the node is healthy.
+/// Has the node's id and its former version, which a broken daemon cannot report. It is renamed once the node is healthy.
 const MARK: &str = "/var/lib/shoal-upgrade";
 const WRITE_MARK: &str = r#"echo "$2 $3" >"$1.new"; sync "$1.new"; mv "$1.new" "$1"; sync "${1%/*}""#;
 
@@ -19,7 +19,7 @@ if [ $(($(date +%s) - $(stat -c %Y "$1"))) -ge "$2" ] && [ "$(systemctl show -p 
   systemctl stop shoald.socket shoald.service
 fi"#;
 
-const READ_STATE_IF_CRASHING: &str = r#"case $(systemctl show -p SubState shoald.service) in *=failed | *auto-restart*) cat "$1/swarm/state.json" || true ;; esac"#;
+const READ_DONE_MARK_IF_CRASHING: &str = r#"case $(systemctl show -p SubState shoald.service) in *=failed | *auto-restart*) cat "$1.done" || true ;; esac"#;
 
 /// Selects the settings as shoald.service does.
 const VALIDATE: &str = r#"
@@ -47,11 +47,6 @@ pub struct Member<'a> {
     pub former_version: String,
 }
 
-#[derive(serde::Deserialize)]
-struct SavedState {
-    node_id: String,
-}
-
 /// The state of shoald.service.
 pub struct Unit {
     /// 0 without a process.
@@ -72,8 +67,8 @@ impl<'a> Member<'a> {
         let installed = facts.installed.as_ref().map_or("0", |build| &build.version);
         // A daemon that began to crash after its upgrade needs the same repair.
         if mark.is_empty() && facts.info.is_none() {
-            let state = host.run(READ_STATE_IF_CRASHING, &[&facts.data_root]).await?;
-            if let Ok(SavedState { node_id }) = serde_json::from_str(&state) {
+            let done = host.run(READ_DONE_MARK_IF_CRASHING, &[MARK]).await?;
+            if let Some((node_id, _)) = done.split_once(' ') {
                 mark = format!("{node_id} {installed}");
             }
         }
@@ -131,7 +126,7 @@ impl<'a> Member<'a> {
     }
 
     pub async fn unmark(&self) -> Result<()> {
-        self.host.run(r#"rm -f "$1""#, &[MARK]).await.map(drop)
+        self.host.run(r#"mv "$1" "$1.done""#, &[MARK]).await.map(drop)
     }
 
     /// Returns when the old daemon has exited, and a new one was started or has failed.
@@ -205,7 +200,7 @@ impl<'a> Member<'a> {
     pub async fn explain(&self, error: Error) -> Error {
         let log = self
             .host
-            .run("journalctl -q -u shoald -n 8 -o cat --since=-5min", &[])
+            .run("journalctl --sync; journalctl -q -u shoald -n 8 -o cat", &[])
             .await
             .unwrap_or_default();
         self.host.named(match log.is_empty() {
