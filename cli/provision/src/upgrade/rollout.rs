@@ -115,7 +115,13 @@ impl<'a> Rollout<'a> {
 
         self.current = Some(member);
         let restart = async {
-            member.install(self.options).await?;
+            if let Err(error) = member.install(self.options).await {
+                // dpkg restarts the old daemon when it gives up. That one must be unlocked, and rejoin within the long grace period.
+                if member.unit().await.is_ok_and(|unit| unit.state == "running") {
+                    let _ = self.wait_until_healthy(member, None, 0).await;
+                }
+                return Err(error);
+            }
             self.wait_until_healthy(member, Some(build), STABLE_S).await
         };
         let pid = match restart.await {
