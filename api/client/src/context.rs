@@ -21,6 +21,8 @@ pub fn resolve(
     let target = match context_in_use(host, context, &env).as_str() {
         Context::DEFAULT => {
             let variable = env("DOCKER_HOST").filter(|value| !value.is_empty());
+            #[cfg(target_os = "linux")]
+            let variable = variable.or_else(|| crate::user_socket::find(&env));
             host.or(variable.as_deref())
                 .unwrap_or(DEFAULT)
                 .parse::<Target>()?

@@ -11,6 +11,8 @@ mod context_store;
 mod error;
 mod request;
 mod target;
+#[cfg(target_os = "linux")]
+mod user_socket;
 mod users;
 
 pub use connect::Duplex;

@@ -69,6 +69,9 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     let program = engine.shim_bin.with_file_name("shoal-proxy");
     let engine = Engine::open(engine).await.map_err(|e| anyhow!("{e}"))?;
     host_shutdown::save_data_root(config);
+    if let Some(node) = crate::rootless::node() {
+        node.save_ids()?;
+    }
     engine
         .images
         .trust()
@@ -103,6 +106,7 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     .await;
     // Also when the daemon could not serve.
     engine.release().await;
+    crate::rootless::release();
     ended
 }
 

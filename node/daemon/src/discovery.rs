@@ -1,21 +1,19 @@
 //! The socket that gives the `discovery` role, for reverse proxies and monitoring agents.
 
 use crate::config::Config;
-use crate::listen::{DEFAULT_SOCKET, Socket, Sockets};
+use crate::listen::{Socket, Sockets};
+use crate::rootless::default_paths;
 use anyhow::{Context, Result};
 use shoal_api_http::Listener;
 use shoal_api_types::access::{Grant, Role};
-use std::path::Path;
-
-/// In a directory of its own: a container that mounts the directory also sees the socket of a restarted daemon.
-const DEFAULT_PATH: &str = "/run/shoal-discovery/docker.sock";
+use std::path::{Path, PathBuf};
 
 /// Called before containers are restored, since those may mount the socket's directory.
 pub fn bind(config: &Config, sockets: &Sockets) -> Result<Option<Listener>> {
     let Some(path) = path(config, sockets) else {
         return Ok(None);
     };
-    match Listener::unix(path, sockets.group.as_deref()) {
+    match Listener::unix(&path, sockets.group.as_deref()) {
         Ok(listener) => Ok(Some(listener.with_grant(Grant::of(Role::Discovery)))),
         Err(error) if config.discovery_socket.is_none() => {
             tracing::warn!(%error, "could not create the discovery socket");
@@ -26,9 +24,10 @@ pub fn bind(config: &Config, sockets: &Sockets) -> Result<Option<Listener>> {
 }
 
 /// Only the host's main daemon takes the default path, so that further daemons do not compete for it.
-fn path<'a>(config: &'a Config, sockets: &Sockets) -> Option<&'a Path> {
+fn path(config: &Config, sockets: &Sockets) -> Option<PathBuf> {
+    let defaults = default_paths();
     let is_main = |socket: &Socket| match socket {
-        Socket::Unix(path) => path == Path::new(DEFAULT_SOCKET) || path == Path::new("/run/docker.sock"),
+        Socket::Unix(path) => *path == defaults.socket || path == Path::new("/run/docker.sock"),
         Socket::Systemd(_) => true,
         Socket::Tcp(..) => false,
     };
@@ -37,15 +36,17 @@ fn path<'a>(config: &'a Config, sockets: &Sockets) -> Option<&'a Path> {
             .list
             .iter()
             .any(is_main)
-            .then_some(Path::new(DEFAULT_PATH)),
+            .then_some(defaults.discovery_socket),
         Some("" | "none") => None,
-        Some(path) => Some(Path::new(path)),
+        Some(path) => Some(path.into()),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const DEFAULT_PATH: &str = "/run/shoal-discovery/docker.sock";
 
     #[test]
     fn only_the_main_daemon_has_the_socket_by_default() {
@@ -64,7 +65,7 @@ mod tests {
             let sockets = crate::listen::sockets(&config).unwrap();
             assert_eq!(
                 path(&config, &sockets),
-                expected.map(Path::new),
+                expected.map(PathBuf::from),
                 "{host} {option:?}"
             );
         }

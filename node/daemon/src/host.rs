@@ -135,7 +135,10 @@ impl System for NodeSystem {
             info.warnings.push(format!("WARNING: {reason}"));
         }
         let conditions = self.conditions.current().into_iter().map(|found| found.message);
-        for reason in conditions.chain(self.swarm.manager_warnings()) {
+        let rootless = crate::rootless::node()
+            .into_iter()
+            .flat_map(|node| node.warnings());
+        for reason in conditions.chain(self.swarm.manager_warnings()).chain(rootless) {
             info.warnings.push(format!("WARNING: {reason}"));
         }
         Ok(info)

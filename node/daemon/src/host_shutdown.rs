@@ -29,6 +29,12 @@ pub async fn is_in_progress() -> bool {
         return false;
     }
     let mut systemctl = tokio::process::Command::new("systemctl");
+    if let Some(login) = crate::rootless::login() {
+        // The user's systemd also stops at the last logout, and takes the containers along.
+        systemctl
+            .arg("--user")
+            .env("XDG_RUNTIME_DIR", &login.directories.runtime);
+    }
     systemctl
         .arg("is-system-running")
         .env_remove("NOTIFY_SOCKET")
@@ -85,6 +91,13 @@ pub fn stop_containers(args: &Args) -> Result<()> {
             config
         });
     logging::start(&config);
+    match crate::rootless::login() {
+        Some(_) => shoal_node_rootless::Node::stop(&config.exec_root, || stop_by_shims(&config)),
+        None => stop_by_shims(&config),
+    }
+}
+
+fn stop_by_shims(config: &Config) -> Result<()> {
     let path = config.exec_root.join(DATA_ROOT_FILE);
     let data_root = match std::fs::read(&path) {
         Ok(bytes) => PathBuf::from(OsString::from_vec(bytes)),

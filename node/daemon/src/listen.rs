@@ -2,6 +2,7 @@
 
 use crate::config::Config;
 use crate::host::Warnings;
+use crate::rootless::{default_paths, login};
 use anyhow::{Result, bail};
 use shoal_api_http::{BindError, Listener, Router, Serving, TlsFiles, plain_tcp_is_safe, serve};
 use std::io::ErrorKind;
@@ -44,15 +45,13 @@ const GRACE: Duration = Duration::from_millis(500);
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-pub const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
-
 /// Reads the `hosts`. Plain TCP that other machines reach gives them root, so it has to be asked for by name.
 pub fn sockets(config: &Config) -> Result<Sockets> {
     let tls = tls(config)?;
     let mut sockets = Vec::new();
     for host in &config.hosts {
         let socket = match host.split_once("://") {
-            Some(("unix", "")) => Socket::Unix(DEFAULT_SOCKET.into()),
+            Some(("unix", "")) => Socket::Unix(default_paths().socket),
             Some(("unix", path)) => Socket::Unix(path.into()),
             Some(("fd", _)) => Socket::Systemd(tls.clone()),
             Some(("tcp", rest)) => tcp(rest, tls.as_ref(), config.allow_plain_tcp)?,
@@ -65,13 +64,16 @@ pub fn sockets(config: &Config) -> Result<Sockets> {
         }
     }
     if sockets.is_empty() {
-        sockets.push(Socket::Unix(DEFAULT_SOCKET.into()));
+        sockets.push(Socket::Unix(default_paths().socket));
         // Not for `--tls` alone: that would give every local user root without being asked to.
         if config.tlsverify {
             sockets.push(tcp("", tls.as_ref(), false)?);
         }
     }
-    let group = Some(config.group.clone()).filter(|g| g != "docker");
+    let group = match login() {
+        Some(_) => Some(String::new()),
+        None => Some(config.group.clone()).filter(|g| g != "docker"),
+    };
     Ok(Sockets { list: sockets, group })
 }
 
@@ -290,7 +292,7 @@ mod tests {
     #[test]
     fn hosts_as_dockerd_takes_them() {
         let unix = |p: &str| Socket::Unix(p.into());
-        assert_eq!(plan_of(&[], |_| ()).unwrap(), [unix(DEFAULT_SOCKET)]);
+        assert_eq!(plan_of(&[], |_| ()).unwrap(), [unix("/var/run/docker.sock")]);
         assert_eq!(
             plan_of(&["unix:///a", "/b"], |_| ()).unwrap(),
             [unix("/a"), unix("/b")]

@@ -23,6 +23,7 @@ mod pidfile;
 mod plugins;
 mod reload;
 mod report;
+mod rootless;
 mod signals;
 mod systemd_notify;
 
@@ -30,8 +31,13 @@ use config::Loaded;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    if shoal_node_rootless::holder::is_invoked() {
+        let Err(error) = shoal_node_rootless::holder::run();
+        eprintln!("{error:#}");
+        return ExitCode::FAILURE;
+    }
     let matches = args::command().get_matches();
-    let args = args::read(&matches).map_err(anyhow::Error::msg);
+    let args = rootless::detect().and_then(|()| args::read(&matches).map_err(anyhow::Error::msg));
     if let Ok(args) = &args
         && args.stop_containers
         && !args.validate
@@ -100,11 +106,13 @@ fn start(loaded: Loaded) -> anyhow::Result<()> {
     let sockets = listen::sockets(&loaded.config)?;
     let pidfile = Some(&loaded.config.pidfile).filter(|path| !path.as_os_str().is_empty());
     let _pidfile = pidfile.map(|path| pidfile::take(path)).transpose()?;
+    rootless::enter(&loaded.config)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .thread_name("shoald")
         .build()?;
     let result = runtime.block_on(assemble::run(loaded, sockets));
+    rootless::release();
     // Blocking work that is still under way belongs to requests that were cut off.
     runtime.shutdown_background();
     result

@@ -1,7 +1,7 @@
 //! Connects managed plugins to the engine.
 
 use crate::config::Config;
-use crate::listen::{DEFAULT_SOCKET, Socket, Sockets};
+use crate::listen::{Socket, Sockets};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result, user_agent};
@@ -51,7 +51,7 @@ pub async fn open(
 pub fn api_socket(sockets: &Sockets) -> std::io::Result<Option<PathBuf>> {
     let path = sockets.list.iter().find_map(|socket| match socket {
         Socket::Unix(path) => Some(path.clone()),
-        Socket::Systemd(_) => Some(DEFAULT_SOCKET.into()),
+        Socket::Systemd(_) => Some(crate::rootless::default_paths().socket),
         Socket::Tcp(..) => None,
     });
     path.map(absolute).transpose()

@@ -11,6 +11,7 @@ mod merge;
 mod tests;
 
 use crate::args::Args;
+use crate::rootless::default_paths;
 pub use merge::merge;
 use serde::Deserialize;
 use serde_json::Value;
@@ -36,6 +37,7 @@ pub struct Config {
     pub exec_root: PathBuf,
     pub pidfile: PathBuf,
     pub group: String,
+    pub rootless: bool,
     pub debug: bool,
     pub log_level: String,
     pub log_format: String,
@@ -144,12 +146,14 @@ pub struct Runtime {
 
 impl Default for Config {
     fn default() -> Self {
+        let paths = default_paths();
         Self {
             hosts: Vec::new(),
-            data_root: "/var/lib/shoal".into(),
-            exec_root: "/run/shoal".into(),
-            pidfile: "/run/shoald.pid".into(),
+            data_root: paths.data_root,
+            exec_root: paths.exec_root,
+            pidfile: paths.pidfile,
             group: "docker".into(),
+            rootless: false,
             debug: false,
             log_level: "info".into(),
             log_format: "text".into(),
@@ -254,7 +258,6 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
-pub const DEFAULT_FILE: &str = "/etc/shoal/daemon.json";
 /// A configuration file is a few kilobytes; a larger one is a mistake.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -262,7 +265,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub fn load(args: &Args) -> Result<Loaded, Error> {
     let (path, required) = match &args.config_file {
         Some(path) => (PathBuf::from(path), true),
-        None => (PathBuf::from(DEFAULT_FILE), false),
+        None => (default_paths().config_file, false),
     };
     let text = match read_bounded(&path) {
         Ok(text) => Some(text),

@@ -63,7 +63,6 @@ const WITHOUT_EFFECT: &[(&str, &[&str], &str)] = &[
         &[],
         "the daemon reads DNS servers from the host's /etc/resolv.conf",
     ),
-    ("rootless", &["false"], "there is no rootless mode"),
     ("selinux-enabled", &["false"], "containers get no SELinux labels"),
     (
         "storage-driver",

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::delegation::{enable_controllers, offered};
 use crate::dir::Dir;
 use crate::error::{Error, Result};
-use crate::hierarchy::{Controller, Hierarchy, Layout, Mount, ROOT, UNIFIED, Version, below, group_path};
+use crate::hierarchy::{
+    Controller, Hierarchy, Layout, Mount, ROOT, UNIFIED, Version, below, group_path, mounted_paths,
+};
 use crate::oom::OomWatch;
 use crate::stats::Stats;
 use crate::{cpu, cpuset, devices, freezer, hugetlb, io, kill, memory, oom, pids, remove};
@@ -148,13 +150,13 @@ impl Cgroup {
             Version::V1 => Path::new(ROOT).join(UNIFIED),
             Version::V2 => PathBuf::from(ROOT),
         };
-        let path = below(&top, group.unwrap_or_default())?;
-        if !self.dirs().any(|dir| path.starts_with(dir.path())) {
+        let group = group.unwrap_or_default();
+        let mut paths = mounted_paths(group).filter_map(|group| below(&top, group).ok());
+        let Some(path) = paths.find(|path| self.dirs().any(|dir| path.starts_with(dir.path()))) else {
             return Err(Error::Invalid(format!(
-                "process {pid} has left the container's cgroup for {}",
-                path.display()
+                "process {pid} has left the container's cgroup for {group}"
             )));
-        }
+        };
         Dir::open(path)?.open_file(".", OFlags::RDONLY | OFlags::DIRECTORY)
     }
 

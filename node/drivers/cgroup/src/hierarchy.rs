@@ -279,6 +279,11 @@ pub(crate) fn below(mount: &Path, group: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
+/// Lists where a path from `/proc/PID/cgroup` may be below the mount, longest first: a rootless daemon mounts only a subtree.
+pub fn mounted_paths(group: &str) -> impl Iterator<Item = &str> {
+    group.match_indices('/').map(|(at, _)| &group[at..]).chain([""])
+}
+
 /// This process's group in the version 2 tree, from the tree's root.
 pub(crate) fn own_group() -> Option<String> {
     let text = std::fs::read_to_string("/proc/self/cgroup").ok()?;

@@ -35,7 +35,7 @@ mod stats;
 pub use activity::Activity;
 pub use cgroup::{Cgroup, Config};
 pub use error::{Error, Result};
-pub use hierarchy::{Controller, Hierarchy, Version};
+pub use hierarchy::{Controller, Hierarchy, Version, mounted_paths};
 pub use meter::{Meter, Usage, Wanted};
 pub use oom::OomWatch;
 pub use scope::{Scope, is_systemd_running, own_service};

@@ -48,6 +48,10 @@ pub enum BindError {
     InUse,
     #[error("cannot assign requested address")]
     NoSuchAddress,
+    #[error(
+        "permission denied: a rootless daemon cannot publish a privileged port; choose a higher one, or run `sudo sysctl net.ipv4.ip_unprivileged_port_start={0}`"
+    )]
+    Privileged(u16),
     #[error("{0}")]
     Other(io::Error),
 }

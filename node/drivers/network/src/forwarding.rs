@@ -6,6 +6,8 @@ mod routers;
 
 use std::fs;
 
+use shoal_node_os::netns::in_engine;
+
 use crate::error::{Error, Result};
 
 pub use foreign::foreign_drop;
@@ -24,11 +26,11 @@ pub fn enable(v6: bool) -> Result<bool> {
     if is_enabled(v6)? {
         return Ok(false);
     }
-    if v6 {
+    if v6 && !shoal_node_os::netns::is_detached() {
         routers::go_on_hearing();
     }
     let file = file(v6);
-    fs::write(file, "1")
+    in_engine(|| fs::write(file, "1"))
         .map(|()| true)
         .map_err(|e| Error::io(format!("write {file}"), e))
 }
@@ -36,18 +38,18 @@ pub fn enable(v6: bool) -> Result<bool> {
 /// Switches forwarding of a family off.
 pub fn disable(v6: bool) -> Result<()> {
     let file = file(v6);
-    fs::write(file, "0").map_err(|e| Error::io(format!("write {file}"), e))
+    in_engine(|| fs::write(file, "0")).map_err(|e| Error::io(format!("write {file}"), e))
 }
 
 pub fn is_enabled(v6: bool) -> Result<bool> {
     let file = file(v6);
-    let text = fs::read_to_string(file).map_err(|e| Error::io(format!("read {file}"), e))?;
+    let text = in_engine(|| fs::read_to_string(file)).map_err(|e| Error::io(format!("read {file}"), e))?;
     Ok(text.trim() != "0")
 }
 
 /// Whether the host's IP rules see what stays on a bridge, too.
 pub fn is_bridged() -> bool {
-    fs::read_to_string(BRIDGED).is_ok_and(|on| on.trim() == "1")
+    in_engine(|| fs::read_to_string(BRIDGED)).is_ok_and(|on| on.trim() == "1")
 }
 
 fn file(v6: bool) -> &'static str {

@@ -27,6 +27,8 @@ pub mod overlay;
 mod ports;
 mod prepared;
 mod resolver;
+pub mod rootless;
+mod tun;
 mod userland_proxy;
 mod wsl;
 

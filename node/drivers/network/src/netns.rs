@@ -99,7 +99,7 @@ impl Netns {
     }
 
     /// Does something short inside the namespace, on the calling thread.
-    pub(crate) fn visit<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(crate) fn visit<T: Send>(&self, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
         away(|| {
             enter(self.fd.as_fd())?;
             work()
@@ -141,7 +141,17 @@ fn enter(fd: BorrowedFd<'_>) -> Result<()> {
 
 /// Does something that moves the calling thread into another namespace, and brings it back. There is nothing between
 /// that could see the thread elsewhere; another thread for it would cost two waits for a processor.
-pub(crate) fn away<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub(crate) fn away<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    in_engine(|| leave_and_return(work))
+}
+
+/// Runs `work` in the engine's namespace. Opening a socket or a file of `/proc/sys/net` needs this; using it does not.
+pub(crate) fn in_engine<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+    shoal_node_os::netns::in_engine(|| Ok(work()))
+        .map_err(|e| Error::io("enter the engine's network namespace", e))?
+}
+
+fn leave_and_return<T>(work: impl FnOnce() -> Result<T>) -> Result<T> {
     let home =
         File::open("/proc/thread-self/ns/net").map_err(|e| Error::io("open own network namespace", e))?;
     let result = work();

@@ -12,6 +12,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, listen, sockopt}
 use shoal_node_core_network::netplan::Protocol;
 
 use crate::error::{BindError, Error, Result};
+use crate::rootless::{Owner, PortKey, relay};
 use crate::userland_proxy::UserlandProxy;
 
 /// Used when the kernel's own range cannot be read.
@@ -31,6 +32,7 @@ pub struct HostPort {
 /// The ports that this daemon's containers hold. A cheap handle.
 #[derive(Clone, Debug, Default)]
 pub struct Ports {
+    owner: Owner,
     held: Arc<Mutex<Held>>,
 }
 
@@ -56,6 +58,8 @@ enum By {
     Socket(OwnedFd),
     /// What comes here is passed on.
     UserlandProxy(UserlandProxy),
+    /// The relay of a rootless daemon has the socket.
+    Relay(PortKey),
     /// Between the two, or neither could be had.
     Nothing,
 }
@@ -63,6 +67,13 @@ enum By {
 impl Ports {
     pub fn new() -> Ports {
         Ports::default()
+    }
+
+    pub(crate) fn of(owner: Owner) -> Ports {
+        Ports {
+            owner,
+            ..Ports::default()
+        }
     }
 
     /// Reserves one port on all these addresses, which are as many as the families that it is published for. A port that
@@ -162,6 +173,23 @@ impl Ports {
             .collect()
     }
 
+    fn bind(&self, address: SocketAddr, protocol: Protocol) -> rustix::io::Result<By> {
+        let Some(relay) = relay() else {
+            return hold(address, protocol).map(By::Socket);
+        };
+        if protocol == Protocol::Sctp {
+            return Err(Errno::PROTONOSUPPORT);
+        }
+        let key = PortKey {
+            address,
+            is_udp: protocol == Protocol::Udp,
+        };
+        if !relay.claim(key, self.owner) {
+            relay.open(key, self.owner, hold(address, protocol)?);
+        }
+        Ok(By::Relay(key))
+    }
+
     fn reserve_one(&self, ip: IpAddr, port: u16, protocol: Protocol) -> Result<PortGuard> {
         let address = SocketAddr::new(ip, port);
         let mut held = self.held.lock();
@@ -174,24 +202,25 @@ impl Ports {
             return Err(Error::PortTaken(address));
         }
         // Under the lock: two threads must not find the same port free.
-        let socket = hold(address, protocol).map_err(|e| Error::PortBusy {
+        let by = self.bind(address, protocol).map_err(|e| Error::PortBusy {
             address,
             container: None,
             protocol,
             source: match e {
                 Errno::ADDRINUSE => BindError::InUse,
                 Errno::ADDRNOTAVAIL => BindError::NoSuchAddress,
+                Errno::ACCESS if relay().is_some() => BindError::Privileged(port),
                 other => BindError::Other(other.into()),
             },
         });
-        match socket {
-            Ok(socket) => {
+        match by {
+            Ok(by) => {
                 holders.push(ip);
                 Ok(PortGuard {
                     held: self.held.clone(),
                     protocol,
                     address,
-                    by: By::Socket(socket),
+                    by,
                 })
             }
             Err(e) => {
@@ -220,6 +249,11 @@ impl PortGuard {
     /// From now on what the nftables rules lead nowhere is passed on to this port of a container, or ended at once where
     /// there is none. Only IPv6 and WSL need it, and SCTP cannot have it. Within a runtime of tokio.
     pub fn lead_to(&mut self, target: Option<SocketAddr>) -> Result<()> {
+        if let (By::Relay(key), Some(relay)) = (&self.by, relay()) {
+            return relay
+                .set_target(*key, target)
+                .map_err(|e| Error::io(format!("relay port {}", self.address), e));
+        }
         if (self.address.is_ipv4() && !*crate::wsl::MAY_BE_MIRRORED) || self.protocol == Protocol::Sctp {
             return Ok(());
         }
@@ -245,6 +279,9 @@ pub fn has_v6() -> bool {
 
 impl Drop for PortGuard {
     fn drop(&mut self) {
+        if let (By::Relay(key), Some(relay)) = (&self.by, relay()) {
+            relay.close(*key);
+        }
         let mut held = self.held.lock();
         let key = (self.protocol, self.address.port());
         if let Some(holders) = held.ports.get_mut(&key) {

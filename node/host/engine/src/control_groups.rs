@@ -45,7 +45,8 @@ struct Scopes {
 impl ControlGroups {
     /// `configured` is the daemon's `--cgroup-parent`, `sid` its short id.
     pub fn new(hierarchy: Hierarchy, configured: &str, sid: &str) -> Self {
-        let systemd = cgroup::is_systemd_running();
+        // A rootless daemon sees only its own part of the tree, and may not start the system's scopes.
+        let systemd = cgroup::is_systemd_running() && !shoal_node_os::netns::is_detached();
         ControlGroups {
             support: support(&hierarchy),
             owner: format!("shoal-{sid}"),
@@ -79,6 +80,11 @@ impl ControlGroups {
         match self.effective(asked) {
             "" => Ok(self.system_slice.then(Slice::system)),
             parent if self.systemd => Slice::of_parent(parent).map_err(rejected),
+            parent if cgroup::is_systemd_running() && matches!(Slice::of_parent(parent), Ok(Some(_))) => {
+                Err(crate::error::invalid(format!(
+                    "a rootless daemon cannot put a single container into the slice {parent}: set the daemon's cgroup-parent instead"
+                )))
+            }
             _ => Ok(None),
         }
     }

@@ -389,15 +389,16 @@ impl NetworkTable {
 
     /// Sets the proxy targets of IPv6 ports that nftables cannot forward: to a container without IPv6, or from ::1.
     pub(crate) fn update_proxies(&self, guards: &mut [PortGuard], endpoints: &[Endpoint]) {
-        if !self.inner.config.userland_proxy {
+        // Without root, every port is relayed.
+        if !self.inner.config.userland_proxy && !shoal_node_os::netns::is_detached() {
             return;
         }
         let mut targets = HashMap::new();
         for endpoint in endpoints {
-            let Some(ip) = endpoint.v6.or(endpoint.v4) else {
-                continue;
-            };
             for p in &endpoint.published {
+                let Some(ip) = endpoint.v6.filter(|_| p.v6).or(endpoint.v4) else {
+                    continue;
+                };
                 let key = (Protocol::parse(&p.protocol), p.host_address(), p.host_port);
                 targets
                     .entry(key)

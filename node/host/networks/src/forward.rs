@@ -47,7 +47,8 @@ impl Forwarding {
                 .unwrap_or_default()
                 .trim()
                 .to_owned(),
-            netns: std::fs::metadata(NETNS_FILE).map_or(0, |file| file.ino()),
+            netns: shoal_node_os::netns::in_engine(|| std::fs::metadata(NETNS_FILE))
+                .map_or(0, |file| file.ino()),
             ..Switched::default()
         };
         let saved = store::read_json::<Switched>(&dir.join(FILE)).unwrap_or_else(|error| {

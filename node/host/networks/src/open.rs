@@ -14,7 +14,7 @@ use shoal_api_backend::{Class, Error, Result};
 use shoal_node_core_network::dns::Zone;
 use shoal_node_core_network::ipam;
 use shoal_node_core_network::netplan;
-use shoal_node_drivers_network::{Links, Nft, delete_orphans, table_name};
+use shoal_node_drivers_network::{Links, Nft, delete_orphans, rootless, table_name};
 use shoal_node_drivers_plugins::Plugins;
 use std::path::Path;
 use std::sync::Arc;
@@ -123,6 +123,7 @@ pub(crate) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
 /// Converges the rules and deletes unused veths, after all containers are recovered.
 pub fn finish_recovery(table: &NetworkTable) -> Result<()> {
     table.resume_resolvers(LoadedNames::Containers);
+    rootless::close_unclaimed(rootless::Owner::Container);
     table.recover_plugins();
     table.inspect_other_engines(None)?;
     table.repair()?;

@@ -259,6 +259,12 @@ impl NetworkTable {
         if !self.inner.config.host_gateways.is_empty() {
             return self.inner.config.host_gateways.clone();
         }
+        // A rootless daemon's bridge is not on the host.
+        if shoal_node_os::netns::is_detached()
+            && let Some(address) = shoal_node_drivers_network::rootless::uplink::host_address()
+        {
+            return vec![address];
+        }
         let state = self.inner.state.lock();
         let bridge = state.networks.values().find(|n| n.record.name == "bridge");
         let own: Vec<IpAddr> = bridge

@@ -505,6 +505,17 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-provision",
         ],
     ),
+    ("node-core-rootless", &["node-core-host"]),
+    (
+        "node-rootless",
+        &[
+            "node-os",
+            "node-core-host",
+            "node-core-rootless",
+            "node-drivers-network",
+            "node-drivers-shim",
+        ],
+    ),
     ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
     ("node-core-network", &["raft-objects", "api-types"]),
@@ -548,7 +559,10 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("node-core-session", &["raft-objects", "raft-store"]),
     ("node-core-access", &["api-types", "node-core-host"]),
-    ("api-client", &["cli-platform", "api-tls", "api-types"]),
+    (
+        "api-client",
+        &["cli-platform", "api-tls", "api-types", "node-core-rootless"],
+    ),
     ("api-backend", &["api-types"]),
     (
         "raft-consensus",

@@ -6,7 +6,6 @@ use super::*;
 
 const DATA_VERDICT: u16 = 2;
 const VERDICT_CODE: u16 = 1;
-const CT_MARK: u32 = 3;
 const CT_ZONE: u32 = 17;
 const ARPHRD_ETHER: u16 = 1;
 const SOURCE_NAT: u32 = 0;
@@ -157,6 +156,16 @@ impl Expressions {
                 data.put_u32_be(2, CT_ZONE)
                     .put_u8(3, Direction::Original as u8)
                     .put_u32_be(4, REGISTER);
+            })
+    }
+
+    /// Gives the connection a mark if the packet has the mark `packet`.
+    pub fn mark_connection_if_marked(self, packet: u32, connection: u32) -> Self {
+        self.meta(META_MARK, REGISTER)
+            .compare(EQUAL, &packet.to_ne_bytes())
+            .load(REGISTER, &connection.to_ne_bytes())
+            .add("ct", |data| {
+                data.put_u32_be(2, CT_MARK).put_u32_be(4, REGISTER);
             })
     }
 

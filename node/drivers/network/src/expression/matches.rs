@@ -227,6 +227,25 @@ impl Expressions {
         self.ct(CT_DIRECTION).compare(EQUAL, &[direction as u8])
     }
 
+    pub fn connection_marked(self, mark: u32) -> Self {
+        self.ct(CT_MARK).compare(EQUAL, &mark.to_ne_bytes())
+    }
+
+    /// Reads only the frame's bytes, because a packet socket chooses its metadata. The prefix must be of whole bytes.
+    pub fn frame_target_in(self, net: IpNet) -> Self {
+        const ETHER_TYPE: u32 = 12;
+        const ETHER_HEADER_BYTES: u32 = 14;
+        let (kind, offset) = match net {
+            IpNet::V4(_) => (libc::ETH_P_IP, IP_TARGET),
+            IpNet::V6(_) => (libc::ETH_P_IPV6, IP6_TARGET),
+        };
+        let length = net.prefix_len() / 8;
+        self.payload(BASE_LINK, ETHER_TYPE, 2, REGISTER)
+            .compare(EQUAL, &(kind as u16).to_be_bytes())
+            .payload(BASE_LINK, ETHER_HEADER_BYTES + offset, length.into(), REGISTER)
+            .compare(EQUAL, &octets(net.addr())[..length.into()])
+    }
+
     pub fn established(self) -> Self {
         self.conntrack_bits(CT_STATE, STATE_ESTABLISHED | STATE_RELATED, NOT_EQUAL)
     }

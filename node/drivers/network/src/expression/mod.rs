@@ -22,6 +22,7 @@ const REGISTER: u32 = 1;
 const PART_0: u32 = 8;
 const PART_1: u32 = 9;
 
+const CT_MARK: u32 = 3;
 const META_MARK: u32 = 3;
 const META_IIFNAME: u32 = 6;
 const META_OIFNAME: u32 = 7;

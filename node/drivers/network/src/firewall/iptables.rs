@@ -12,6 +12,8 @@
 
 use std::process::{Command, Stdio};
 
+use shoal_node_os::netns::in_engine;
+
 use crate::error::{Error, Result};
 use crate::expression::{self, Expressions, GROUP_MATCH, Side, Verdict, group_match};
 use crate::forwarding::{drops_all, drops_by_policy, verdict};
@@ -158,7 +160,8 @@ fn legacy_programs(ip6tables: bool) -> impl Iterator<Item = &'static str> {
         .chain(ip6tables.then_some(("ip6tables-legacy", "ip6")))
         .filter_map(|(program, family)| {
             let tables =
-                std::fs::read_to_string(format!("/proc/thread-self/net/{family}_tables_names")).ok()?;
+                in_engine(|| std::fs::read_to_string(format!("/proc/thread-self/net/{family}_tables_names")))
+                    .ok()?;
             tables.lines().any(|table| table == TABLE).then_some(program)
         })
 }

@@ -5,6 +5,8 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 
 /// Loaded tables of this network namespace. Asking for a table that is not loaded would load it.
+use shoal_node_os::netns::in_engine;
+
 const TABLES_FILE: &str = "/proc/thread-self/net/ip_tables_names";
 const SOL_IP: i32 = 0;
 const GET_INFO: i32 = 64;
@@ -25,7 +27,7 @@ const TABLE_BYTES_MAX: usize = 64 << 20;
 
 /// Whether the old `filter` table exists and drops what it forwards by policy. Every failure counts as no.
 pub(crate) fn drops_forwarded() -> bool {
-    let tables = std::fs::read_to_string(TABLES_FILE).unwrap_or_default();
+    let tables = in_engine(|| std::fs::read_to_string(TABLES_FILE)).unwrap_or_default();
     tables.lines().any(|table| table == "filter") && policy_verdict() == Some(VERDICT_DROP)
 }
 

@@ -1,5 +1,7 @@
 use shoal_node_core_network::netplan::{Bridge, mac_of};
 
+use shoal_node_os::netns::in_engine;
+
 use super::{CONTAINERS_GROUP, Links, Shown, UP, check_name, link, link_head, parse, used};
 use crate::error::{Error, Result};
 use crate::forwarding::leads_out;
@@ -116,8 +118,8 @@ fn sysctl(link: &str, family: &str, key: &str, value: &str) -> Result<()> {
 }
 
 fn set(file: &str, value: &str) -> Result<()> {
-    if std::fs::read_to_string(file).is_ok_and(|now| now.trim() != value) {
-        std::fs::write(file, value).map_err(|e| Error::io(format!("write {file}"), e))?;
+    if in_engine(|| std::fs::read_to_string(file)).is_ok_and(|now| now.trim() != value) {
+        in_engine(|| std::fs::write(file, value)).map_err(|e| Error::io(format!("write {file}"), e))?;
     }
     Ok(())
 }

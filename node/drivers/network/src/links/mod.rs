@@ -10,7 +10,7 @@ mod other_engines;
 mod reattach;
 mod sub;
 mod traffic;
-mod used;
+pub(crate) mod used;
 mod veth;
 mod watch;
 
@@ -131,6 +131,11 @@ impl Links {
             .filter(|(index, _)| Some(*index) != except)
             .map(|(_, net)| net.trunc())
             .collect();
+        if shoal_node_os::netns::is_detached() {
+            let mut host = Socket::open_here(Family::Route)?;
+            let all = [used::addresses(&mut host)?, used::routes(&mut host)?].concat();
+            nets.extend(all.into_iter().map(|(_, net)| net.trunc()));
+        }
         nets.retain(|net| net.prefix_len() > 0);
         nets.sort();
         nets.dedup();

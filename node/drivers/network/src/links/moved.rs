@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, AsRawFd};
 
 use ipnet::IpNet;
+use shoal_node_os::netns::in_engine;
 
 use super::inside::{Inside, index_of, set_up};
 use super::{Links, UP, check_name, link, link_head, missing, parse, used};
@@ -39,8 +40,8 @@ impl Links {
 
     /// Moves an interface to the calling thread's namespace, under the name `original`. A missing one is no error.
     pub fn move_out(netns: &Netns, name: &str, original: &str) -> Result<()> {
-        let host =
-            File::open("/proc/thread-self/ns/net").map_err(|e| Error::io("open own network namespace", e))?;
+        let host = in_engine(|| File::open("/proc/thread-self/ns/net"))
+            .map_err(|e| Error::io("open own network namespace", e))?;
         match move_link(&mut netns.socket().lock(), name, &host, original) {
             Err(error) if error.is_not_found() => Ok(()),
             result => result,

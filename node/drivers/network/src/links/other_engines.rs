@@ -6,6 +6,7 @@ use std::fs;
 use ipnet::IpNet;
 use shoal_node_core_network::ipam::overlaps;
 use shoal_node_core_network::netplan::other_engines::HostBridge;
+use shoal_node_os::netns::in_engine;
 
 use super::{CONTAINERS_GROUP, Interfaces, Links, Shown, link_head, parse, used};
 use crate::error::Result;
@@ -94,7 +95,7 @@ fn host_bridge(link: Shown, veths: Vec<String>) -> HostBridge {
 
 /// Whether a process named `dockerd` runs in the calling thread's network namespace. Reads a file of every process.
 pub fn dockerd_runs() -> bool {
-    let own = fs::read_link("/proc/thread-self/ns/net").ok();
+    let own = in_engine(|| fs::read_link("/proc/thread-self/ns/net")).ok();
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut processes = entries.filter(|entry| entry.file_name().as_encoded_bytes()[0].is_ascii_digit());
     processes.any(|process| {

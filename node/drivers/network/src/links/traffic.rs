@@ -5,6 +5,8 @@
 
 use std::collections::HashMap;
 
+use shoal_node_os::netns::in_engine;
+
 use super::Counters;
 use crate::error::{Error, Result};
 
@@ -17,7 +19,7 @@ pub struct Traffic(HashMap<String, Counters>);
 impl Traffic {
     /// Of the calling thread's network namespace.
     pub fn read() -> Result<Traffic> {
-        let bytes = std::fs::read(FILE).map_err(|e| Error::io(format!("read {FILE}"), e))?;
+        let bytes = in_engine(|| std::fs::read(FILE)).map_err(|e| Error::io(format!("read {FILE}"), e))?;
         let text = String::from_utf8_lossy(&bytes);
         Ok(Traffic(text.lines().filter_map(parse).collect()))
     }

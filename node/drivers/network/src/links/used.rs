@@ -14,7 +14,7 @@ const ROUTE_HEAD_BYTES: usize = 12;
 const FLAG_NO_DAD: u8 = 0x02;
 
 /// Every address with the index of its interface, link-local ones of IPv6 left out: each interface has one.
-pub(super) fn addresses(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
+pub(crate) fn addresses(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
     let mut all = all_addresses(socket)?;
     all.retain(|(_, net)| !is_link_local(net.addr()));
     Ok(all)
@@ -70,7 +70,7 @@ pub(super) fn routes(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
         .collect())
 }
 
-pub(super) fn add_address(request: &mut Request, index: u32, address: IpNet, broadcast: bool) {
+pub(crate) fn add_address(request: &mut Request, index: u32, address: IpNet, broadcast: bool) {
     let mut head = [0; ADDRESS_HEAD_BYTES];
     head[0] = family(address.addr());
     head[1] = address.prefix_len();
@@ -108,7 +108,7 @@ pub(super) fn remove_address(request: &mut Request, index: u32, address: IpNet) 
 }
 
 /// A route to everywhere over `gateway`, or straight onto the link when there is none. It replaces the one that is there.
-pub(super) fn add_default_route(request: &mut Request, index: u32, gateway: IpAddr) {
+pub(crate) fn add_default_route(request: &mut Request, index: u32, gateway: IpAddr) {
     let any = shoal_node_core_network::netplan::any_address(gateway.is_ipv6());
     add_route(request, index, IpNet::new_assert(any, 0), gateway);
 }

@@ -41,8 +41,13 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// A socket of the calling thread's network namespace, for good.
+    /// A socket of the engine's network namespace, or of the container's that the thread has entered.
     pub fn open(family: Family) -> Result<Socket> {
+        crate::netns::in_engine(|| Socket::open_here(family))
+    }
+
+    /// A socket of the calling thread's network namespace, for good.
+    pub fn open_here(family: Family) -> Result<Socket> {
         // Protocol 0 is the routing family.
         let protocol: Option<Protocol> = match family {
             Family::Route => None,

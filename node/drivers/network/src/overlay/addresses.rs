@@ -2,6 +2,7 @@
 
 use ipnet::IpNet;
 use shoal_node_core_network::overlay::Ingress;
+use shoal_node_os::netns::in_engine;
 
 use super::{Walk, address, family};
 use crate::error::Error;
@@ -40,10 +41,10 @@ impl Walk<'_> {
 
     pub(super) fn sysctl(&mut self, link: &str, family: &str, sysctl: &str, value: &str) {
         let file = format!("/proc/sys/net/{family}/conf/{link}/{sysctl}");
-        if std::fs::read_to_string(&file).is_ok_and(|now| now.trim() != value) {
+        if in_engine(|| std::fs::read_to_string(&file)).is_ok_and(|now| now.trim() != value) {
             let what = format!("set {sysctl} of {link} to {value}");
             if self.change
-                && let Err(e) = std::fs::write(&file, value)
+                && let Err(e) = in_engine(|| std::fs::write(&file, value))
             {
                 self.fail(Error::io(what.clone(), e));
             }

@@ -109,6 +109,7 @@ impl Beacon {
                         .put_u32(VXLAN_AGEING, SENDER_SECONDS)
                         .put_u32(VXLAN_LIMIT, SENDERS_MAX)
                         .put(VXLAN_PORT, &plan.port.to_be_bytes());
+                    super::data_path::limit_source_ports(data);
                     if is_here(plan.local) {
                         data.put(VXLAN_LOCAL, &plan.local.octets());
                     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use shoal_node_core_network::overlay::{OverlayPlan, Segment, tunnel_name};
+use shoal_node_os::netns::in_engine;
 
 use super::{Known, Walk};
 use crate::links::{CONTAINERS_GROUP, LINK_HEAD_BYTES, UP, link_head};
@@ -147,7 +148,7 @@ impl Walk<'_> {
         );
         let index = self.index(name)?;
         // No address that nobody asked for; a kernel without IPv6 has no such file.
-        let _ = std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1");
+        let _ = in_engine(|| std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1"));
         let mut request = Request::new();
         request.begin(libc::RTM_NEWLINK, 0, &link_head(index, UP, UP));
         self.differs(format!("bring up bridge {name}"), &mut request);
@@ -182,6 +183,7 @@ impl Walk<'_> {
                 info.put_text(libc::IFLA_INFO_KIND, "vxlan");
                 info.nest(libc::IFLA_INFO_DATA, |data| {
                     data.put_u32(VXLAN_ID, vxlan.id);
+                    super::data_path::limit_source_ports(data);
                     if vxlan.link != 0 {
                         data.put_u32(VXLAN_LINK, vxlan.link);
                     }
@@ -201,7 +203,7 @@ impl Walk<'_> {
             &mut request,
         );
         let index = self.index(name)?;
-        let _ = std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1");
+        let _ = in_engine(|| std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1"));
         let mut request = Request::new();
         request.begin(libc::RTM_NEWLINK, 0, &link_head(index, UP, UP));
         request.put_u32(libc::IFLA_MASTER, bridge);
@@ -262,7 +264,7 @@ fn wanted(segment: &Segment, tunnel: Option<u32>) -> Option<Vxlan> {
 
 /// Whether this host has the address.
 pub(super) fn is_here(addr: Ipv4Addr) -> bool {
-    std::net::UdpSocket::bind((addr, 0)).is_ok()
+    in_engine(|| std::net::UdpSocket::bind((addr, 0))).is_ok()
 }
 
 fn parse(message: &Message) -> Option<(String, Shown)> {

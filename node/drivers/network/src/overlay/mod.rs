@@ -9,6 +9,7 @@ mod addresses;
 mod beacon;
 mod bypass;
 mod change;
+mod data_path;
 mod follow;
 mod host_probe;
 mod inside;
@@ -18,10 +19,10 @@ mod neighbour_limits;
 mod neighbours;
 mod probe;
 mod relay;
-mod routes;
-mod ruleset;
+pub(crate) mod routes;
+pub(crate) mod ruleset;
 mod sockets;
-mod table;
+pub(crate) mod table;
 mod tunnel;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,7 @@ pub struct Overlays {
     path: Mutex<Path>,
     relays: Mutex<Relays>,
     sockets: Mutex<Sockets>,
+    data_path: Mutex<data_path::DataPath>,
     bypass: Mutex<Bypass>,
     /// The interfaces, as they were found or made last; nothing when not all is as planned.
     known: Mutex<Option<Known>>,
@@ -78,6 +80,7 @@ impl Overlays {
             path: Mutex::new(Path::open(sid)?),
             relays: Mutex::default(),
             sockets: Mutex::default(),
+            data_path: Mutex::default(),
             bypass: Mutex::new(Bypass::open(sid)?),
             known: Mutex::default(),
             unusable: Mutex::default(),
@@ -163,6 +166,17 @@ impl Overlays {
         let mut unusable = BTreeMap::new();
         let known = walk.links(&prefixes, plan, &mut unusable);
         if change {
+            let any = plan.segments.values().next();
+            walk.path.set_node_address(any.map(|segment| segment.local));
+            if let Err(error) = self.data_path.lock().converge(any.map(|segment| segment.port)) {
+                for segment in plan.segments.values() {
+                    let reason = format!(
+                        "network {}: could not open the data path port: {error}",
+                        segment.name
+                    );
+                    unusable.insert(segment.id.clone(), reason);
+                }
+            }
             *self.unusable.lock() = unusable;
         }
         let Some(known) = known else {
@@ -270,14 +284,14 @@ impl Walk<'_> {
 }
 
 /// A kernel that was started without IPv6 has no such folder.
-fn has_six() -> bool {
+pub(crate) fn has_six() -> bool {
     std::path::Path::new(IPV6).exists()
 }
 
 /// Interfaces by name, with their numbers.
 type Known = BTreeMap<String, u32>;
 
-fn family(v6: bool) -> u8 {
+pub(crate) fn family(v6: bool) -> u8 {
     if v6 {
         libc::AF_INET6 as u8
     } else {

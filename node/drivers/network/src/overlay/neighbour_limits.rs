@@ -17,7 +17,9 @@ const ROOM: [(&str, u64); 3] = [
 
 impl Walk<'_> {
     pub(super) fn room(&mut self) {
-        self.found.extend(raise(Path::new(SWITCHES), self.change));
+        if !shoal_node_os::netns::is_detached() {
+            self.found.extend(raise(Path::new(SWITCHES), self.change));
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType};
 use shoal_node_core_network::overlay::{Outcome, Probe, Station};
+use shoal_node_os::netns::in_engine;
 
 use crate::error::{Error, Result};
 use crate::netlink::attach_filter;
@@ -105,7 +106,14 @@ impl Pinger {
 fn open(token: [u8; 4]) -> io::Result<OwnedFd> {
     let all = std::num::NonZeroU32::new((libc::ETH_P_ALL as u16).to_be().into()).map(Protocol::from_raw);
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = rustix::net::socket_with(AddressFamily::PACKET, SocketType::RAW, flags, all)?;
+    let socket = in_engine(|| {
+        Ok(rustix::net::socket_with(
+            AddressFamily::PACKET,
+            SocketType::RAW,
+            flags,
+            all,
+        )?)
+    })?;
     let step = |code: u32, k: u32, jt: u8, jf: u8| libc::sock_filter {
         code: code as u16,
         jt,

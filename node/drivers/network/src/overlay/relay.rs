@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use shoal_node_core_network::overlay::{Balance, Ingress, Target, Vip};
+use shoal_node_os::netns::in_engine;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::Walk;
@@ -108,7 +109,7 @@ impl Relay {
         // The calling thread belongs to the daemon's runtime.
         let runtime = tokio::runtime::Handle::try_current().map_err(|e| failed(io::Error::other(e)))?;
         let _inside = runtime.enter();
-        let listener = TcpListener::bind((address, 0)).map_err(failed)?;
+        let listener = in_engine(|| TcpListener::bind((address, 0))).map_err(failed)?;
         listener.set_nonblocking(true).map_err(failed)?;
         let at = listener.local_addr().map_err(failed)?;
         let door = Door::new(tokio::net::TcpListener::from_std(listener).map_err(failed)?);
@@ -130,7 +131,13 @@ impl Relay {
 async fn pass_on(mut client: TcpStream, from: SocketAddr, targets: Vec<Target>) {
     let asked = original_target(&client).unwrap_or(from);
     for target in targets {
-        let tried = tokio::time::timeout(CONNECT, TcpStream::connect((target.address, target.port))).await;
+        let open = if target.address.is_ipv6() {
+            TcpSocket::new_v6
+        } else {
+            TcpSocket::new_v4
+        };
+        let Ok(socket) = in_engine(open) else { continue };
+        let tried = tokio::time::timeout(CONNECT, socket.connect((target.address, target.port).into())).await;
         let Ok(Ok(mut task)) = tried else { continue };
         let _ = task.set_nodelay(true);
         let _ = client.set_nodelay(true);

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 use shoal_node_core_network::overlay::Ingress;
+use shoal_node_os::netns::in_engine;
 
 use super::{Walk, address, family};
 use crate::expression::octets;
@@ -18,11 +19,11 @@ const KERNEL: u8 = libc::RTPROT_KERNEL;
 const ROUTE_HEAD_BYTES: usize = 12;
 const RULE_HEAD_BYTES: usize = 12;
 const RULE_IIFNAME: u16 = 3;
-const RULE_PRIORITY: u16 = 6;
-const RULE_FWMARK: u16 = 10;
-const RULE_TABLE: u16 = 15;
+pub(crate) const RULE_PRIORITY: u16 = 6;
+pub(crate) const RULE_FWMARK: u16 = 10;
+pub(crate) const RULE_TABLE: u16 = 15;
 const RULE_PROTOCOL: u16 = 21;
-const TO_TABLE: u8 = 1;
+pub(crate) const TO_TABLE: u8 = 1;
 /// Before the main table's rule.
 const PRIORITY: u32 = 20_000;
 const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_REPLACE as u16;
@@ -174,9 +175,7 @@ fn everywhere(v6: bool) -> IpNet {
 
 /// A rule of ours (by mark and priority) for an interface that is not there leads nowhere, whoever made it.
 fn is_orphan(name: &str) -> bool {
-    !std::path::Path::new("/proc/sys/net/ipv4/conf")
-        .join(name)
-        .exists()
+    in_engine(|| std::fs::exists(format!("/proc/sys/net/ipv4/conf/{name}"))).is_ok_and(|exists| !exists)
 }
 
 fn parse_route(message: &Message, index: u32) -> Option<Route> {

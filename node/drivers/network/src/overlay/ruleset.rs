@@ -10,16 +10,16 @@ use shoal_node_core_network::overlay::{Balance, Fenced, Ingress, OverlayPlan, Tu
 use super::maps::{Counts, Keys, balance_sets, idle_name, table_name};
 use crate::expression::{Direction, Expressions, Verdict};
 
-const PREROUTING: u32 = 0;
+pub(crate) const PREROUTING: u32 = 0;
 const INPUT: u32 = 1;
 const FORWARD: u32 = 2;
-const OUTPUT: u32 = 3;
+pub(crate) const OUTPUT: u32 = 3;
 const POSTROUTING: u32 = 4;
 /// Before the host's own table sends published ports of containers on.
 const BEFORE_DNAT: i32 = -101;
 const BEFORE_FILTER: i32 = -10;
 const RAW: i32 = -300;
-const MANGLE: i32 = -150;
+pub(crate) const MANGLE: i32 = -150;
 const SOURCE_NAT: i32 = 100;
 /// Before connections are looked at, and before everybody's filters.
 const FIRST: i32 = -310;
@@ -48,14 +48,14 @@ pub(super) const IDLE_CHAIN: &str = "idle";
 
 /// A set, or with a data type a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Set {
+pub(crate) struct Set {
     pub key_type: u32,
     pub key_bytes: u32,
     pub data: Option<(u32, u32)>,
     pub elements: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
-pub(super) struct Chain {
+pub(crate) struct Chain {
     pub name: Cow<'static, str>,
     pub kind: &'static str,
     pub hook: u32,
@@ -84,7 +84,7 @@ impl Chain {
 }
 
 #[derive(Default)]
-pub(super) struct Ruleset {
+pub(crate) struct Ruleset {
     pub sets: BTreeMap<String, Set>,
     pub chains: Vec<Chain>,
 }

@@ -10,13 +10,13 @@ use shoal_node_core_network::overlay::{Ingress, Vip};
 
 use crate::error::{BindError, Error, Result};
 use crate::ports::{HostPort, PortGuard, Ports};
+use crate::rootless::{Owner, close_unclaimed};
 
 /// These sockets take at most one in so many of the daemon's descriptors. Further ports are forwarded without one.
 const DESCRIPTOR_SHARE: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Sockets {
-    ports: Ports,
     held: BTreeMap<Vip, Vec<PortGuard>>,
     /// Another program or a container has these.
     busy: BTreeSet<Vip>,
@@ -27,12 +27,13 @@ impl Sockets {
     pub fn converge(&mut self, ingress: Option<&Ingress>) {
         let Some(ingress) = ingress else {
             *self = Sockets::default();
-            return;
+            return close_unclaimed(Owner::Service);
         };
         self.held.retain(|vip, _| is_published(ingress, vip));
         self.busy.clear();
         let forwarded = ingress.balance.iter().map(|(vip, _)| vip);
         self.change(ingress, forwarded.chain(ingress.relayed.keys()));
+        close_unclaimed(Owner::Service);
     }
 
     /// Opens or closes the sockets of these ports. A failure is not an error: the rules forward the port without its socket.
@@ -62,7 +63,7 @@ impl Sockets {
         let Some((protocol, port)) = port_of(vip) else {
             return Ok(());
         };
-        let mut guards = self.ports.reserve(&HostPort {
+        let mut guards = Ports::of(Owner::Service).reserve(&HostPort {
             ips: vec![any_address(vip.is_v6())],
             first: port,
             last: port,

@@ -42,7 +42,11 @@ pub(super) async fn ask(client: &Client, message: &[u8], over_tcp: bool) -> Vec<
 }
 
 /// From inside of the container's network, or from the host's for a server of the host.
-fn where_from<T>(client: &Client, server: &Server, make: impl FnOnce() -> Result<T>) -> Result<T> {
+fn where_from<T: Send>(
+    client: &Client,
+    server: &Server,
+    make: impl FnOnce() -> Result<T> + Send,
+) -> Result<T> {
     if server.of_host {
         make()
     } else {

@@ -83,13 +83,15 @@ impl Launcher {
             .mode(0o600)
             .open(&log_path)
             .map_err(Error::io("open", &log_path))?;
-        let pid = super::spawn::spawn(
-            self.program.as_fd(),
-            &launch.id,
-            theirs.as_fd(),
-            netns.as_ref().map(AsFd::as_fd),
-            log.as_fd(),
-        )
+        let pid = shoal_node_os::netns::in_engine(|| {
+            super::spawn::spawn(
+                self.program.as_fd(),
+                &launch.id,
+                theirs.as_fd(),
+                netns.as_ref().map(AsFd::as_fd),
+                log.as_fd(),
+            )
+        })
         .map_err(Error::io("start", &self.path))?;
         drop((theirs, netns));
         reap_later(pid);

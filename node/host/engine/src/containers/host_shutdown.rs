@@ -8,7 +8,7 @@ use crate::home::Home;
 use crate::state::{EXIT, Input, Record};
 use futures_util::future::join_all;
 use shoal_node_core_host::lifecycle::Then;
-use shoal_node_drivers_cgroup::{Cgroup, Hierarchy};
+use shoal_node_drivers_cgroup::{Cgroup, Hierarchy, mounted_paths};
 use shoal_node_drivers_shim::{Found, Shim};
 use std::path::Path;
 use std::time::Duration;
@@ -118,5 +118,6 @@ fn cgroup_of(pid: u32, id: &str) -> Option<Cgroup> {
     let lines = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
     let mut paths = lines.lines().filter_map(|line| line.splitn(3, ':').nth(2));
     let (parent, _) = paths.find_map(|path| path.split_once(&format!("/{id}")))?;
-    Cgroup::open(&Hierarchy::detect().ok()?, parent, id).ok()
+    let hierarchy = Hierarchy::detect().ok()?;
+    mounted_paths(parent).find_map(|parent| Cgroup::open(&hierarchy, parent, id).ok())
 }

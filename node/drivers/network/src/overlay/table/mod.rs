@@ -17,7 +17,7 @@ const SUBSYSTEM: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 pub(super) const FAMILY_INET: u8 = 1;
-pub(super) const FAMILY_NETDEV: u8 = 5;
+pub(crate) const FAMILY_NETDEV: u8 = 5;
 const HEAD_BYTES: usize = 4;
 
 #[derive(Clone, Copy)]
@@ -55,7 +55,7 @@ struct Rewrite<'c> {
 }
 
 #[derive(Debug)]
-pub(super) struct Tables {
+pub(crate) struct Tables {
     socket: Socket,
     family: u8,
     name: String,
@@ -68,7 +68,7 @@ pub(super) struct Tables {
     generation: Option<u32>,
     /// How often all of it was read.
     reads: u64,
-    pub counts: Counts,
+    pub(super) counts: Counts,
 }
 
 impl Tables {
@@ -218,7 +218,7 @@ impl Tables {
 
     /// Changes these entries alone, at a cost that has nothing to do with how many others there are. Answers what differed
     /// from what was written last; nothing when the table is not there or has no place for them: it has to be brought then.
-    pub fn change(&mut self, parts: &[Part]) -> Result<Option<Vec<String>>> {
+    pub(super) fn change(&mut self, parts: &[Part]) -> Result<Option<Vec<String>>> {
         let Some(written) = self.written.as_ref().filter(|_| self.looked) else {
             return Ok(None);
         };

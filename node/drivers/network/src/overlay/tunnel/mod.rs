@@ -6,17 +6,19 @@
 //! that starts again takes up what the kernel has, so that nothing is interrupted; else each start makes a new one.
 
 mod kernel;
-mod tun;
+mod translate;
 mod user;
 
 use boringtun::x25519::{PublicKey, StaticSecret};
 use shoal_node_core_network::overlay::{Key, Tunnel, tunnel_name};
+use shoal_node_os::netns::is_detached;
 
 use super::Walk;
 use super::links::Shown;
 use crate::error::{Error, Result};
 use crate::links::{UP, link_head};
 use crate::netlink::Request;
+use crate::tun;
 
 /// The IPv4 dummy address of RFC 7600.
 const DUMMY: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 0, 8);
@@ -48,7 +50,13 @@ impl std::fmt::Debug for Path {
 impl Path {
     pub fn open(sid: &str) -> Result<Path> {
         let link = tunnel_name(sid);
-        let (kind, kept) = match kernel::WireGuard::open()? {
+        // The kernel's socket would not be on the host.
+        let kernel = if is_detached() {
+            None
+        } else {
+            kernel::WireGuard::open()?
+        };
+        let (kind, kept) = match kernel {
             Some(mut kernel) => {
                 let kept = kernel.private_key(&link);
                 (Kind::Kernel(kernel), kept)
@@ -68,6 +76,12 @@ impl Path {
         match self.kind {
             Kind::None => None,
             _ => Some(PublicKey::from(&self.secret).to_bytes()),
+        }
+    }
+
+    pub fn set_node_address(&self, address: Option<std::net::Ipv4Addr>) {
+        if let Kind::User(Some(running)) = &self.kind {
+            running.translate_to(address.filter(|_| is_detached()));
         }
     }
 

@@ -19,8 +19,10 @@ use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use shoal_node_core_network::overlay::{Key, Tunnel, write_key};
 
-use super::tun;
+use super::translate::{SOURCE, TARGET, set_address};
 use crate::error::{Error, Result};
+use crate::rootless::uplink;
+use crate::tun;
 
 /// How often the protocol's clocks are looked at.
 const TICK: Duration = Duration::from_millis(250);
@@ -46,6 +48,8 @@ pub(super) struct Running {
 }
 
 struct Peers {
+    /// Replaces the uplink's address in the packets of a rootless node.
+    node_address: Option<Ipv4Addr>,
     secret: StaticSecret,
     public: PublicKey,
     limiter: RateLimiter,
@@ -85,6 +89,7 @@ impl Running {
             secret,
             public,
             next: 1,
+            node_address: None,
             all: HashMap::new(),
             by_addr: HashMap::new(),
             by_key: HashMap::new(),
@@ -112,6 +117,10 @@ impl Running {
     pub fn with_index(mut self, index: u32) -> Running {
         self.index = index;
         self
+    }
+
+    pub fn translate_to(&self, node_address: Option<Ipv4Addr>) {
+        self.peers.lock().node_address = node_address;
     }
 
     pub fn index(&self) -> u32 {
@@ -284,8 +293,11 @@ impl Loop {
                 // The interface is gone.
                 Err(e) => return Err(e),
             };
-            let packet = &packet[..length];
+            let packet = &mut packet[..length];
             let mut peers = self.peers.lock();
+            if let Some(address) = peers.node_address {
+                set_address(packet, SOURCE, address);
+            }
             let Some(IpAddr::V4(to)) = Tunn::dst_address(packet) else {
                 continue;
             };
@@ -341,6 +353,9 @@ impl Loop {
                 }
                 // Whoever it says it is from: each key speaks for one address.
                 TunnResult::WriteToTunnelV4(packet, source) if source == peer.addr => {
+                    if shoal_node_os::netns::is_detached() {
+                        set_address(packet, TARGET, uplink::ADDRESS);
+                    }
                     return match self.file.write(packet) {
                         Err(e) if e.raw_os_error() == Some(libc::EBADFD) => Err(e),
                         _ => Ok(()),

@@ -10,6 +10,7 @@ use crate::error::{Error, Result};
 const DEVICE: &str = "/dev/net/tun";
 const SET_INTERFACE: libc::Ioctl = 0x4004_54ca_u32 as libc::Ioctl;
 const TUN: u16 = 1;
+const TAP: u16 = 2;
 const NO_HEADER: u16 = 0x1000;
 /// One that is there already is not taken over.
 const EXCLUSIVE: u16 = 0x8000;
@@ -22,12 +23,29 @@ struct Interface {
     rest: [u8; 22],
 }
 
-pub(super) fn is_there() -> bool {
+pub(crate) fn is_there() -> bool {
     OpenOptions::new().read(true).write(true).open(DEVICE).is_ok()
 }
 
 /// The interface is there as long as the file is open.
-pub(super) fn create(name: &str) -> Result<File> {
+pub(crate) fn create(name: &str) -> Result<File> {
+    crate::netns::in_engine(|| open(name, TUN))
+}
+
+/// Creates a TAP interface in the calling thread's namespace, for another program to attach to.
+pub(crate) fn create_persistent_tap(name: &str) -> Result<()> {
+    let file = open(name, TAP)?;
+    // SAFETY: the request takes an integer.
+    match unsafe { libc::ioctl(file.as_raw_fd(), libc::TUNSETPERSIST, 1 as libc::c_ulong) } {
+        0 => Ok(()),
+        _ => Err(Error::io(
+            format!("make interface {name} persistent"),
+            io::Error::last_os_error(),
+        )),
+    }
+}
+
+fn open(name: &str, kind: u16) -> Result<File> {
     let what = || format!("create TUN interface {name}");
     let file = OpenOptions::new()
         .read(true)
@@ -37,7 +55,7 @@ pub(super) fn create(name: &str) -> Result<File> {
         .map_err(|e| Error::io(what(), e))?;
     let mut interface = Interface {
         name: [0; 16],
-        flags: TUN | NO_HEADER | EXCLUSIVE,
+        flags: kind | NO_HEADER | EXCLUSIVE,
         rest: [0; 22],
     };
     for (to, from) in interface.name.iter_mut().zip(name.bytes().take(15)) {
