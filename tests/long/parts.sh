@@ -284,6 +284,15 @@ part_reference() {
   with_reference cargo_test tests/conformance --test-threads=1 "${filters[@]}"
 }
 
+# Runs the conformance tests against rootless daemons, and compares the failures with the manual.
+part_unprivileged() {
+  cargo test -p shoal-tests-conformance --features system-tests --test it \
+    --config "target.'cfg(unix)'.runner = ['$PWD/tests/conformance/rootless']"
+}
+
+# Moves, restores and promotes volumes between rootless nodes and nodes with root.
+part_owners() { cargo_test tests/cluster --include-ignored rootless_nodes::data; }
+
 # Exchanges images between the reference engine and ours.
 part_exchange() {
   install_reference
