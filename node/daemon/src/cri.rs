@@ -23,6 +23,10 @@ pub async fn configure(endpoint: &mut Endpoint, config: &Config) -> Result<()> {
         !socket.contains("://"),
         "invalid cri-socket {socket}: expected the path of a Unix socket"
     );
+    anyhow::ensure!(
+        socket.is_empty() || crate::rootless::login().is_none(),
+        "a rootless daemon cannot serve cri-socket {socket}, because kubelet and CNI plugins need root: remove the option"
+    );
     let settings = (!socket.is_empty()).then(|| Settings {
         socket: socket.into(),
         cni_conf_dir: config.cni_conf_dir.clone(),
