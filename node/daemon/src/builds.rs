@@ -46,6 +46,10 @@ impl Runner for Steps {
         exit.map_err(|error| Error::wrap(Kind::Failed, error))
     }
 
+    fn socket_label(&self) -> Option<&str> {
+        self.engine.steps.socket_label()
+    }
+
     fn devices(&self) -> BTreeSet<String> {
         self.engine.steps.devices()
     }

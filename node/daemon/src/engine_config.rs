@@ -67,6 +67,7 @@ pub fn engine_config(config: &Config) -> Result<EngineConfig> {
     } else if !config.cdi_spec_dirs.is_empty() {
         engine.cdi_dirs.clone_from(&config.cdi_spec_dirs);
     }
+    engine.selinux_enabled = config.selinux_enabled;
     engine.userns_remap.clone_from(&config.userns_remap);
     engine.live = live(config)?;
     engine.proxies = proxies(config);

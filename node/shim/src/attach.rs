@@ -388,6 +388,7 @@ mod tests {
             oom: None,
             oom_kills: 0,
             seccomp: None,
+            selinux_label: None,
             own_pids: true,
             ended: Default::default(),
         };

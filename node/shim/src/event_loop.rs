@@ -53,6 +53,8 @@ pub struct Container {
     /// Kills for memory that have been told of.
     pub oom_kills: u64,
     pub seccomp: Option<Program>,
+    /// That of the first process, for execs. The daemon may have turned labelling on or off since.
+    pub selinux_label: Option<String>,
     /// Its pid namespace is its own: its end is the end of all its processes.
     pub own_pids: bool,
     pub ended: VecDeque<(String, Exit)>,

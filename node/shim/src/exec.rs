@@ -29,7 +29,9 @@ impl EventLoop {
         }
     }
 
-    fn make_exec(&mut self, exec: Exec) -> Result<(u32, Running), Reply> {
+    fn make_exec(&mut self, mut exec: Exec) -> Result<(u32, Running), Reply> {
+        exec.process
+            .set_selinux_label(self.container.selinux_label.clone());
         let Some(container) = self
             .processes
             .get(&CONTAINER)

@@ -279,6 +279,11 @@ impl Spawned {
             oom,
             oom_kills: 0,
             seccomp: self.seccomp,
+            selinux_label: launch
+                .spec
+                .process()
+                .as_ref()
+                .and_then(|process| process.selinux_label().clone()),
             own_pids,
             ended: VecDeque::new(),
         };

@@ -22,6 +22,11 @@ pub trait Runner: Send + Sync + 'static {
         cancel: CancellationToken,
     ) -> Result<Exit>;
 
+    /// The SELinux label of a socket to which steps may connect.
+    fn socket_label(&self) -> Option<&str> {
+        None
+    }
+
     /// Names of the host's CDI devices. Blocks.
     fn devices(&self) -> BTreeSet<String> {
         BTreeSet::new()

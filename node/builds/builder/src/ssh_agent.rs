@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use shoal_node_os::selinux::with_socket_label;
 use tokio::net::UnixListener;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -18,10 +19,16 @@ pub(crate) struct ForwardedAgent {
 }
 
 impl ForwardedAgent {
-    pub fn listen(folders: &Folders, client: &Arc<dyn Client>, id: &str) -> Result<ForwardedAgent> {
+    pub fn listen(
+        folders: &Folders,
+        client: &Arc<dyn Client>,
+        id: &str,
+        label: Option<&str>,
+    ) -> Result<ForwardedAgent> {
         let folder = folders.make()?;
         let socket = folder.path().join("agent");
-        let listener = UnixListener::bind(&socket).map_err(|e| Error::io("forward the ssh agent", e))?;
+        let listener = with_socket_label(label, || UnixListener::bind(&socket))
+            .map_err(|e| Error::io("forward the ssh agent", e))?;
         let (client, id) = (client.clone(), id.to_owned());
         let serving = tokio::spawn(async move {
             while let Ok((mut user, _)) = listener.accept().await {

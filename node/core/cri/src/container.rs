@@ -100,6 +100,12 @@ pub fn plan(config: &ContainerConfig, context: &Context<'_>) -> Result<Plan> {
             }),
             limits: extra,
             mapped_mounts,
+            relabelled_mounts: config
+                .mounts
+                .iter()
+                .filter(|mount| mount.selinux_relabel)
+                .map(mounts::target)
+                .collect(),
             ..Member::default()
         },
         run_as,

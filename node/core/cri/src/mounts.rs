@@ -10,10 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The mounts, and the destinations of those with an ID mapping. The last mount at a destination wins.
 pub(crate) fn plan(given: &[cri::Mount], sandbox: &Sandbox) -> Result<(Vec<Mount>, BTreeSet<String>)> {
-    let by_target: BTreeMap<_, _> = given
-        .iter()
-        .map(|mount| (binds::clean(&format!("/{}", mount.container_path)), mount))
-        .collect();
+    let by_target: BTreeMap<_, _> = given.iter().map(|mount| (target(mount), mount)).collect();
     let (mut mounts, mut mapped) = (Vec::new(), BTreeSet::new());
     for (target, mount) in by_target {
         if !mount.uid_mappings.is_empty() || !mount.gid_mappings.is_empty() {
@@ -40,6 +37,10 @@ pub(crate) fn plan(given: &[cri::Mount], sandbox: &Sandbox) -> Result<(Vec<Mount
         });
     }
     Ok((mounts, mapped))
+}
+
+pub(crate) fn target(mount: &cri::Mount) -> String {
+    binds::clean(&format!("/{}", mount.container_path))
 }
 
 fn bind(mount: &cri::Mount, target: String) -> Result<Mount> {

@@ -72,6 +72,18 @@ pub fn namespace_options(config: &PodSandboxConfig) -> Option<&NamespaceOption> 
         .as_ref()
 }
 
+/// The pod's SELinux settings as Docker's security options.
+pub fn label_options(config: &PodSandboxConfig, sandbox: &Sandbox) -> Vec<String> {
+    if sandbox.host_ipc || sandbox.pid == PidMode::Host {
+        return vec!["label=disable".into()];
+    }
+    let security = config
+        .linux
+        .as_ref()
+        .and_then(|linux| linux.security_context.as_ref());
+    crate::security::label_options(security.and_then(|security| security.selinux_options.as_ref()))
+}
+
 /// Unique among a node's sandboxes.
 pub fn name(config: &PodSandboxConfig) -> String {
     let pod = config.metadata.clone().unwrap_or_default();

@@ -1,14 +1,15 @@
-//! A container's security context. SELinux options have no effect, as in other runtimes on a host without SELinux.
+//! A container's security context.
 
 use crate::container::Context;
 use crate::{Result, known, refuse};
 use shoal_api_cri::security_profile::ProfileType;
 use shoal_api_cri::{
-    Capability, ContainerConfig, LinuxContainerSecurityContext as Security, SecurityProfile,
+    Capability, ContainerConfig, LinuxContainerSecurityContext as Security, SeLinuxOption, SecurityProfile,
     SupplementalGroupsPolicy,
 };
 use shoal_api_types::container::HostConfig;
-use shoal_node_core_host::caps;
+use shoal_api_types::swarm::SeLinuxContext;
+use shoal_node_core_host::{caps, selinux};
 use shoal_node_core_pod::RunAs;
 
 enum Profile<'a> {
@@ -107,7 +108,26 @@ fn options(security: &Security, context: &Context<'_>) -> Result<Vec<String>> {
             ));
         }
     }
+    if !security.privileged {
+        options.extend(label_options(security.selinux_options.as_ref()));
+    }
     Ok(options)
+}
+
+pub(crate) fn label_options(given: Option<&SeLinuxOption>) -> Vec<String> {
+    let SeLinuxOption {
+        user,
+        role,
+        r#type: kind,
+        level,
+    } = given.cloned().unwrap_or_default();
+    selinux::security_options(&SeLinuxContext {
+        disable: false,
+        user,
+        role,
+        kind,
+        level,
+    })
 }
 
 pub(crate) fn is_capability(name: &str) -> bool {

@@ -104,6 +104,8 @@ const CONTAINERS: &[Known] = &[
         "Directory to search for CDI device files (default /etc/cdi, /var/run/cdi)"),
     works("seccomp-profile", "seccomp-profile", Text,
         "Default seccomp profile: a file, or \"unconfined\" to turn seccomp off (default builtin)"),
+    works("selinux-enabled", "selinux-enabled", Bool,
+        "Confine new containers with SELinux labels"),
     works("userns-remap", "userns-remap", Text,
         "Map UIDs and GIDs in containers to the subordinate ranges of this user (USER[:GROUP] or 'default')"),
 ];
@@ -216,7 +218,6 @@ const IGNORED: &[Known] = &[
     file("resolv-conf", Text),
     file("swarm-raft-election-tick", Number),
     file("swarm-raft-heartbeat-tick", Number),
-    none("selinux-enabled", "selinux-enabled", Bool),
     letter('s', none("storage-driver", "storage-driver", Text)),
     none("storage-opt", "storage-opts", List),
     none("userland-proxy-path", "userland-proxy-path", Text),

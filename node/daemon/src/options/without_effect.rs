@@ -63,7 +63,6 @@ const WITHOUT_EFFECT: &[(&str, &[&str], &str)] = &[
         &[],
         "the daemon reads DNS servers from the host's /etc/resolv.conf",
     ),
-    ("selinux-enabled", &["false"], "containers get no SELinux labels"),
     (
         "storage-driver",
         &["overlay2", "overlayfs"],

@@ -12,7 +12,7 @@ use crate::attributes::{self, Change};
 use crate::error::{Error, Result, doing, on};
 use crate::idmap::Mapping;
 use crate::root::Rootfs;
-use crate::{content, mounts, sys};
+use crate::{content, mounts, selinux, sys};
 
 /// In the bundle: where the root is attached, and where other mounts are.
 const ROOT: &str = "rootfs";
@@ -30,9 +30,12 @@ pub unsafe fn prepare(bundle: &Path, rootfs: &Rootfs, spec: &mut Spec) -> Result
     // SAFETY: the caller's promise.
     let mapping = unsafe { Mapping::of(spec) }?;
     let trees = detached(spec, mapping.as_ref())?;
+    // A runtime's own SELinux domain may not read the bundle.
+    selinux::keep_domain();
+    let label = selinux::mount_label(spec);
     let root = match &mapping {
-        Some(mapping) => Ok(rootfs.mapped(mapping)?),
-        None => rootfs.detached(),
+        Some(mapping) => Ok(rootfs.mapped(mapping, label)?),
+        None => rootfs.detached(label),
     };
     sys::unshare(libc::CLONE_NEWNS).map_err(doing("create a mount namespace"))?;
     private(&mount_point(&bundle)?)?;
@@ -42,7 +45,7 @@ pub unsafe fn prepare(bundle: &Path, rootfs: &Rootfs, spec: &mut Spec) -> Result
             mounts::attach(root.as_fd(), target.as_fd()).map_err(on("attach the root at", &bundle))?
         }
         // Older kernels take many layers by the older call only.
-        Err(_) => rootfs.mount_at(&target)?,
+        Err(_) => rootfs.mount_at(&target, label)?,
     }
     // Another may be mounted there for a moment.
     private(Path::new("/proc"))?;
@@ -82,7 +85,7 @@ fn detached(spec: &Spec, mapping: Option<&Mapping>) -> Result<Vec<(usize, OwnedF
         let by_descriptor = mount.source().as_ref().is_some_and(|s| s.starts_with("/proc/"));
         let made = matches!(mount.typ().as_deref(), Some("overlay" | content::KIND));
         if by_descriptor || made || mounts::is_mapped(mount) {
-            let (tree, subpath) = mounts::detached(mount, mapping)?;
+            let (tree, subpath) = mounts::detached(mount, mapping, selinux::mount_label(spec))?;
             out.push((index, tree, subpath));
         }
     }

@@ -26,7 +26,7 @@ use crate::namespaces::{Namespaces, Netns};
 use crate::process::{NewProcess, Stdio, set_oom_score_adj};
 use crate::root::{self, Rootfs};
 use crate::seccomp::Program;
-use crate::{console, devices, hooks, mask, mount_options, mounts, sys};
+use crate::{console, devices, hooks, mask, mount_options, mounts, selinux, sys};
 
 /// Where `--init` puts its program.
 pub const INIT: &str = "/sbin/docker-init";
@@ -65,6 +65,7 @@ pub struct Child {
 struct Prepared {
     namespaces: Namespaces,
     rootfs: Rootfs,
+    mount_label: Option<String>,
     /// Made by the parent where the kernel lets it.
     root: Option<OwnedFd>,
     slave: bool,
@@ -282,7 +283,13 @@ fn prepare(config: Config<'_>) -> Result<Prepared> {
     if let Some(map) = &namespaces.uid_map {
         idmap::own(&stdio, map, process.user().uid());
     }
-    let mut mounts = mounts::plan(spec.mounts().as_deref().unwrap_or_default(), groups, mapping)?;
+    let label = selinux::mount_label(spec);
+    let mut mounts = mounts::plan(
+        spec.mounts().as_deref().unwrap_or_default(),
+        groups,
+        mapping,
+        label,
+    )?;
     if let Some(init) = init {
         mounts.push(mounts::plan_file(init, INIT)?);
     }
@@ -300,14 +307,15 @@ fn prepare(config: Config<'_>) -> Result<Prepared> {
     Ok(Prepared {
         slave: shared(&root_propagation) || mounts.iter().any(mounts::PreparedMount::wants_propagation),
         root: match mapping {
-            Some(mapping) => Some(rootfs.mapped(mapping)?),
-            None => match rootfs.detached() {
+            Some(mapping) => Some(rootfs.mapped(mapping, label)?),
+            None => match rootfs.detached(label) {
                 Ok(root) => Some(root),
                 Err(error) if matches!(rootfs, Rootfs::Directory(_)) => return Err(error),
                 Err(_) => None,
             },
         },
         rootfs: rootfs.clone(),
+        mount_label: label.map(String::from),
         dev_is_shared: mounts.iter().any(mounts::PreparedMount::shares_dev),
         bind_devices: namespaces.mapped() || shoal_node_os::userns::is_inside(),
         nodes: if dev_is_bound {
@@ -376,7 +384,7 @@ fn build(mut p: Prepared, socket: BorrowedFd<'_>) -> Result<NewProcess> {
                 .map_or(Path::new(root::TEMPORARY_ROOT), |hooks| hooks.root.as_path());
             root::attach_detached_at(root, mount_point)?
         }
-        None => p.rootfs.attached()?,
+        None => p.rootfs.attached(p.mount_label.as_deref())?,
     };
     let root = root.as_fd();
     let mut proc = None;

@@ -44,7 +44,12 @@ pub(crate) fn make(options: &Options) -> Result<(OwnedFd, PathBuf), Errno> {
     let data = hex::decode(value("data")?).map_err(|_| Errno::INVAL)?;
     // A container's root in a user namespace has to pass its root directory, of which nothing but the file is ever shown.
     let root = [("mode".to_owned(), Some("0711".to_owned()))];
-    let tree = mounts::make("tmpfs", "tmpfs", &root, MountAttrFlags::empty())?;
+    let tree = mounts::make(
+        "tmpfs",
+        "tmpfs",
+        &options.labelled(&root),
+        MountAttrFlags::empty(),
+    )?;
     let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
     let file = rustix::fs::openat(&tree, NAME, flags, Mode::from_raw_mode(0o600))?;
     let mut rest = &data[..];

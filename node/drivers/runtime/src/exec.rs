@@ -159,6 +159,12 @@ fn join(
     new_process.open_attributes()?;
     let mut kept = vec![target.as_raw_fd(), socket.as_raw_fd()];
     kept.extend(new_process.apparmor_file.iter().map(AsRawFd::as_raw_fd));
+    kept.extend(
+        new_process
+            .selinux_files
+            .iter()
+            .flat_map(|files| files.descriptors()),
+    );
     if let Stdio::Files(files) = &stdio {
         kept.extend(files.iter().map(AsRawFd::as_raw_fd));
     }

@@ -34,6 +34,7 @@ pub mod quota;
 pub mod renew;
 mod root;
 pub mod seccomp;
+pub mod selinux;
 pub mod skeleton;
 mod sys;
 mod sysctl;

@@ -17,6 +17,8 @@ pub struct Options {
     pub propagation: Option<(u64, bool)>,
     /// Copy what the image has at the target into a fresh tmpfs.
     pub copy_up: bool,
+    /// The SELinux label of a file system that is made for the mount.
+    pub label: Option<String>,
     /// What is left, for the file system itself.
     pub data: Vec<(String, Option<String>)>,
 }
@@ -79,6 +81,15 @@ impl Options {
             options.bind = Some(false);
         }
         options
+    }
+
+    /// `data` with the option that applies the label.
+    pub fn labelled(&self, data: &[(String, Option<String>)]) -> Vec<(String, Option<String>)> {
+        let context = self
+            .label
+            .clone()
+            .map(|label| ("context".to_owned(), Some(label)));
+        data.iter().cloned().chain(context).collect()
     }
 
     fn add(&mut self, word: &str) {

@@ -54,15 +54,24 @@ pub fn plan(
     mounts: &[Mount],
     groups: GroupDirs<'_>,
     mapping: Option<&Mapping>,
+    label: Option<&str>,
 ) -> Result<Vec<PreparedMount>> {
     mounts
         .iter()
-        .map(|mount| plan_one(mount, groups, mapping))
+        .map(|mount| plan_one(mount, groups, mapping, label))
         .collect()
 }
 
-fn plan_one(mount: &Mount, groups: GroupDirs<'_>, mapping: Option<&Mapping>) -> Result<PreparedMount> {
-    let options = Options::of(mount);
+fn plan_one(
+    mount: &Mount,
+    groups: GroupDirs<'_>,
+    mapping: Option<&Mapping>,
+    label: Option<&str>,
+) -> Result<PreparedMount> {
+    let options = Options {
+        label: label.map(String::from),
+        ..Options::of(mount)
+    };
     let destination = mount.destination().clone();
     let mapping = match (is_mapped(mount), mapping) {
         (false, _) => None,
@@ -136,8 +145,10 @@ fn overlay(options: &Options, mapping: Option<&Mapping>) -> Result<Kind, Errno> 
     let lower: Vec<PathBuf> = all("lowerdir+").collect();
     let (upper, work) = (one("upperdir")?, one("workdir")?);
     let tree = match mapping {
-        Some(mapping) => root::mapped_overlay(&lower, &upper, &work, false, mapping)?,
-        None => root::overlay(&lower, &upper, &work, false, false)?,
+        Some(mapping) => {
+            root::mapped_overlay(&lower, &upper, &work, false, mapping, options.label.as_deref())?
+        }
+        None => root::overlay(&lower, &upper, &work, false, false, options.label.as_deref())?,
     };
     let subpath = all("subpath").next().unwrap_or_default();
     Ok(Kind::Made { tree, subpath })
@@ -167,8 +178,8 @@ pub fn below(tree: OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
 }
 
 /// The file system of a mount that is layered or a bind, attached nowhere, and what of it is meant.
-pub fn detached(mount: &Mount, mapping: Option<&Mapping>) -> Result<(OwnedFd, PathBuf)> {
-    match plan_one(mount, &[], mapping)?.kind {
+pub fn detached(mount: &Mount, mapping: Option<&Mapping>, label: Option<&str>) -> Result<(OwnedFd, PathBuf)> {
+    match plan_one(mount, &[], mapping, label)?.kind {
         Kind::Tree { tree, .. } => Ok((tree, PathBuf::new())),
         Kind::Made { tree, subpath } => Ok((tree, subpath)),
         Kind::New { .. } | Kind::Groups { .. } => {
@@ -285,7 +296,10 @@ impl PreparedMount {
                     set.remove(MountAttrFlags::MOUNT_ATTR_RDONLY);
                 }
                 let target = make_directory(root, &destination, 0o755)?;
-                let new = make(&fs, &source, &options.data, set)?;
+                let new = match fs.as_str() {
+                    "tmpfs" | "devpts" => make(&fs, &source, &options.labelled(&options.data), set)?,
+                    _ => make(&fs, &source, &options.data, set)?,
+                };
                 if options.copy_up {
                     // The image's files are read before the new mount hides them.
                     copy_up::copy(root, &destination, new.as_fd())?;
@@ -306,7 +320,7 @@ impl PreparedMount {
                 let top = make(
                     "tmpfs",
                     "tmpfs",
-                    &data,
+                    &options.labelled(&data),
                     MountAttrFlags::from_bits_retain(keep as u32),
                 )?;
                 let target = make_directory(root, &destination, 0o755)?;

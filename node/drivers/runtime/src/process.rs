@@ -12,7 +12,7 @@ use crate::caps::Sets;
 use crate::channel::{self, Step};
 use crate::error::{Error, Result, doing, text};
 use crate::seccomp::Program;
-use crate::{apparmor, lookup, passwd, sys};
+use crate::{apparmor, lookup, passwd, selinux, sys};
 
 /// A process, flattened before the clone so that little is left to do after it.
 pub struct NewProcess {
@@ -35,6 +35,8 @@ pub struct NewProcess {
     apparmor: Option<String>,
     /// Where to say so, once it is open.
     pub apparmor_file: Option<OwnedFd>,
+    selinux: Option<String>,
+    pub(crate) selinux_files: Option<selinux::Attributes>,
 }
 
 /// Standard input, output and error of a new process.
@@ -83,11 +85,16 @@ impl NewProcess {
             oom_score_adj: process.oom_score_adj(),
             apparmor: process.apparmor_profile().clone().filter(|name| !name.is_empty()),
             apparmor_file: None,
+            selinux: process.selinux_label().clone().filter(|label| !label.is_empty()),
+            selinux_files: None,
         })
     }
 
     /// Called by the new process before it leaves the host's /proc.
     pub fn open_attributes(&mut self) -> Result<()> {
+        if self.selinux.is_some() {
+            self.selinux_files = Some(selinux::Attributes::open()?);
+        }
         if self.apparmor.is_some() {
             self.apparmor_file = Some(apparmor::at_exec()?);
         }
@@ -143,6 +150,9 @@ impl NewProcess {
             let home = format!("HOME={}", passwd::home(self.uid));
             self.envp.push(c_string(&home)?);
             self.env.push(home);
+        }
+        if let (Some(label), Some(files)) = (&self.selinux, &self.selinux_files) {
+            files.confine(label)?;
         }
         sys::new_session_keyring().map_err(doing("create a session keyring"))?;
         // Without CAP_MAC_OVERRIDE some kernels stack the profile on the current label instead of replacing it.

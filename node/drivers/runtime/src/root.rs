@@ -40,7 +40,8 @@ const STRING_MAX: usize = 255;
 
 impl Rootfs {
     /// The root as a mount that is attached nowhere. Works from the host's side or from the child's.
-    pub fn detached(&self) -> Result<OwnedFd> {
+    /// Every file of an overlay shows the SELinux `label`.
+    pub fn detached(&self, label: Option<&str>) -> Result<OwnedFd> {
         let root = match self {
             Rootfs::Directory(path) => {
                 let tree = mounts::tree_of(path, true).map(|(tree, _)| tree);
@@ -58,16 +59,16 @@ impl Rootfs {
                 work,
                 partial,
                 volatile,
-            } => overlay(lower, upper, work, *partial, *volatile),
+            } => overlay(lower, upper, work, *partial, *volatile, label),
         };
         root.map_err(|e| self.failed(e))
     }
 
     /// Where [`Rootfs::detached`] failed: attach the root in this mount namespace by the old call, which takes more
     /// layers on kernels before 6.7.
-    pub fn attached(&self) -> Result<OwnedFd> {
+    pub fn attached(&self, label: Option<&str>) -> Result<OwnedFd> {
         match self {
-            Rootfs::Directory(_) => attach_detached(self.detached()?),
+            Rootfs::Directory(_) => attach_detached(self.detached(label)?),
             Rootfs::Overlay {
                 lower,
                 upper,
@@ -75,7 +76,8 @@ impl Rootfs {
                 partial,
                 ..
             } => {
-                mount_overlay(lower, upper, work, *partial, TEMPORARY_ROOT).map_err(|e| self.failed(e))?;
+                mount_overlay(lower, upper, work, *partial, TEMPORARY_ROOT, label)
+                    .map_err(|e| self.failed(e))?;
                 let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
                 rustix::fs::open(TEMPORARY_ROOT, flags, Mode::empty()).map_err(|e| self.failed(e))
             }
@@ -83,10 +85,10 @@ impl Rootfs {
     }
 
     /// [`Rootfs::detached`] with the ids of a user namespace. The calling process must have one thread.
-    pub(crate) fn mapped(&self, mapping: &Mapping) -> Result<OwnedFd> {
+    pub(crate) fn mapped(&self, mapping: &Mapping, label: Option<&str>) -> Result<OwnedFd> {
         match self {
             Rootfs::Directory(_) => {
-                let tree = self.detached()?;
+                let tree = self.detached(label)?;
                 mapping.apply(tree.as_fd()).map_err(no_ids(self))?;
                 Ok(tree)
             }
@@ -96,16 +98,15 @@ impl Rootfs {
                 work,
                 partial,
                 ..
-            } => mapped_overlay(lower, upper, work, *partial, mapping).map_err(no_ids(self)),
+            } => mapped_overlay(lower, upper, work, *partial, mapping, label).map_err(no_ids(self)),
         }
     }
 
     /// The same at a mount point of the caller's.
-    pub(crate) fn mount_at(&self, target: &OwnedFd) -> Result<()> {
+    pub(crate) fn mount_at(&self, target: &OwnedFd, label: Option<&str>) -> Result<()> {
         match self {
-            Rootfs::Directory(_) => {
-                mounts::attach(self.detached()?.as_fd(), target.as_fd()).map_err(doing("attach the root"))
-            }
+            Rootfs::Directory(_) => mounts::attach(self.detached(label)?.as_fd(), target.as_fd())
+                .map_err(doing("attach the root")),
             Rootfs::Overlay {
                 lower,
                 upper,
@@ -114,7 +115,7 @@ impl Rootfs {
                 ..
             } => {
                 let target = format!("/proc/self/fd/{}", target.as_raw_fd());
-                mount_overlay(lower, upper, work, *partial, &target).map_err(|e| self.failed(e))
+                mount_overlay(lower, upper, work, *partial, &target, label).map_err(|e| self.failed(e))
             }
         }
     }
@@ -167,9 +168,10 @@ pub(crate) fn overlay(
     work: &Path,
     partial: bool,
     volatile: bool,
+    label: Option<&str>,
 ) -> Result<OwnedFd, Errno> {
     if kernel::takes_single_layers() {
-        match overlay_with(upper, work, partial, volatile, |context, kept| {
+        match overlay_with(upper, work, partial, volatile, label, |context, kept| {
             lower.iter().try_for_each(|layer| {
                 rustix::mount::fsconfig_set_string(context, "lowerdir+", &*short(layer, kept)?)
             })
@@ -178,7 +180,7 @@ pub(crate) fn overlay(
             other => return other,
         }
     }
-    overlay_with(upper, work, partial, volatile, |context, kept| {
+    overlay_with(upper, work, partial, volatile, label, |context, kept| {
         let mut names = Vec::with_capacity(lower.len());
         for layer in lower {
             names.push(by_descriptor(layer, kept)?.display().to_string());
@@ -192,6 +194,7 @@ fn overlay_with(
     work: &Path,
     partial: bool,
     volatile: bool,
+    label: Option<&str>,
     layers: impl FnOnce(&OwnedFd, &mut Vec<OwnedFd>) -> Result<(), Errno>,
 ) -> Result<OwnedFd, Errno> {
     let context = rustix::mount::fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
@@ -206,6 +209,9 @@ fn overlay_with(
     set("workdir", &work)?;
     for (key, value) in options(partial) {
         set(key, Path::new(value))?;
+    }
+    if let Some(label) = label {
+        set("context", Path::new(label))?;
     }
     if uses_userxattr() {
         rustix::mount::fsconfig_set_flag(&context, "userxattr")?;
@@ -244,6 +250,7 @@ fn mount_overlay(
     work: &Path,
     partial: bool,
     target: &str,
+    label: Option<&str>,
 ) -> Result<(), Errno> {
     let mut kept = Vec::new();
     // By descriptor every layer takes at most 19 bytes, so two hundred fit into the one page that `mount` takes; and no
@@ -259,7 +266,7 @@ fn mount_overlay(
         names.join(":"),
         upper.display(),
         work.display(),
-        listed(partial)
+        listed(partial, label)
     );
     let data = std::ffi::CString::new(data).map_err(|_| Errno::INVAL)?;
     rustix::mount::mount(
@@ -272,10 +279,12 @@ fn mount_overlay(
 }
 
 /// The options as the end of a list.
-fn listed(partial: bool) -> String {
+fn listed(partial: bool, label: Option<&str>) -> String {
     let options = options(partial).iter();
     options
         .map(|(key, value)| format!(",{key}={value}"))
+        // Quoted, since a level has commas.
+        .chain(label.map(|label| format!(",context=\"{label}\"")))
         .collect::<String>()
         + xattr_option()
 }
@@ -288,6 +297,7 @@ pub(crate) fn mapped_overlay(
     work: &Path,
     partial: bool,
     mapping: &Mapping,
+    label: Option<&str>,
 ) -> Result<OwnedFd, Errno> {
     let own = upper.parent().filter(|own| work.parent() == Some(*own));
     let names = (upper.file_name(), work.file_name());
@@ -321,7 +331,7 @@ pub(crate) fn mapped_overlay(
             names.join(":"),
             upper.display(),
             work.display(),
-            listed(partial)
+            listed(partial, label)
         );
         let data = std::ffi::CString::new(data).map_err(|_| Errno::INVAL)?;
         drop(make("merged")?);

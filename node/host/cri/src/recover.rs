@@ -46,6 +46,7 @@ impl Runtime {
                 sandbox.id().into(),
             );
             self.sandboxes.insert(sandbox.id(), sandbox.clone());
+            self.engine.pods.reserve_level(sandbox.shared());
             if let Some(cleanup) = self.adopt(&sandbox).await {
                 cleanups.push(self.clone().clean_up(sandbox, cleanup));
             }

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 use shoal_api_cri::ContainerEventType::*;
 use shoal_api_cri::*;
-use shoal_node_core_cri::sandbox::{name, plan, resolv_conf};
+use shoal_node_core_cri::sandbox::{label_options, name, plan, resolv_conf};
 use shoal_node_core_cri::status::selects;
 use shoal_node_drivers_shim::Shim;
 use shoal_node_engine::pods::Setup;
@@ -75,6 +75,11 @@ impl Runtime {
                 "name {:?} is reserved for sandbox {owner}",
                 name(&config)
             )));
+        }
+        let options = label_options(&config, &shared);
+        if let Err(error) = self.engine.pods.label_sandbox(&mut shared, &options) {
+            self.names.lock().remove(&name(&config));
+            return Err(engine("label sandbox", &shared.id)(error));
         }
         Ok(Sandbox::new(
             Definition {

@@ -27,6 +27,7 @@ pub struct Config {
     pub defaults: Defaults,
     /// Whose subordinate ids containers get: `default`, a user, a user and a group; empty for the host's own ids.
     pub userns_remap: String,
+    pub selinux_enabled: bool,
     /// The daemon was started by an ordinary user.
     pub rootless: bool,
     /// The socket that a bind of `/var/run/docker.sock` gets instead.
@@ -211,6 +212,7 @@ impl Config {
             live: Live::default(),
             defaults: Defaults::default(),
             userns_remap: String::new(),
+            selinux_enabled: false,
             rootless: false,
             docker_socket: None,
             proxies: Proxies::default(),

@@ -19,6 +19,7 @@ use crate::pods::Pods;
 use crate::processes::Processes;
 use crate::rootfs::Files;
 use crate::roots::Roots;
+use crate::selinux::Selinux;
 use crate::state::Registry;
 use crate::steps::{self, Steps};
 use crate::subids::Subids;
@@ -215,6 +216,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         profiles: Profiles::new(profiles, host.kernel, config.defaults.seccomp.clone()),
         host,
         subids,
+        selinux: Selinux::open(config, &home, registry.clone()),
     });
     let execs = Execs {
         registry: registry.clone(),
@@ -230,6 +232,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         groups: groups.clone(),
         confinement: confinement.clone(),
         settings: settings.clone(),
+        volumes: volumes.clone(),
         task_files: Default::default(),
         task_leases: Default::default(),
         cdi_dirs: config.cdi_dirs.clone(),

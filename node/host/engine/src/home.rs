@@ -38,6 +38,8 @@ pub struct Home {
     pub root: PathBuf,
     /// 32 hex digits, made once, or the text that an administrator put in its file.
     pub engine_id: String,
+    /// No daemon has used it before.
+    pub is_new: bool,
     sid: String,
     _lock: File,
 }
@@ -106,6 +108,7 @@ impl Home {
             root: root.into(),
             sid: short_id(&engine_id),
             engine_id,
+            is_new: known.is_none(),
             _lock: lock,
         })
     }

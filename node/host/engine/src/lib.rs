@@ -51,6 +51,7 @@ mod restrictions;
 mod rootfs;
 mod roots;
 mod runtimes;
+mod selinux;
 mod shared_folders;
 mod state;
 pub mod steps;

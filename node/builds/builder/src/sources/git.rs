@@ -74,7 +74,7 @@ impl Fetcher {
                 ]);
             }
         } else if self.client.has_ssh("default").await? {
-            let agent = ForwardedAgent::listen(&self.folders, &self.client, "default")?;
+            let agent = ForwardedAgent::listen(&self.folders, &self.client, "default", None)?;
             cli.env
                 .push(("SSH_AUTH_SOCK", agent.socket.display().to_string()));
             _agent = Some(agent);

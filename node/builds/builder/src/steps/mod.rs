@@ -107,7 +107,7 @@ pub(crate) fn writable(rootfs: Root) -> Result<OwnedFd> {
         volatile: true,
     };
     overlay
-        .detached()
+        .detached(None)
         .map_err(|e| Error::io("mount the root of a step", e))
 }
 

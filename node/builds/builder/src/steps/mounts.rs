@@ -276,7 +276,8 @@ fn seeded(files: &Files, path: &str, empty: &File) -> Result<()> {
 
 /// The client's agent, as a socket that belongs to `owner`.
 fn agent(supplies: &Supplies<'_>, id: &str, owner: Owner, prepared: &mut Prepared) -> Result<PathBuf> {
-    let agent = ForwardedAgent::listen(&supplies.inner.folders, supplies.client, id)?;
+    let label = supplies.inner.runner.socket_label();
+    let agent = ForwardedAgent::listen(&supplies.inner.folders, supplies.client, id, label)?;
     let path = agent.socket.clone();
     let owned = chown(&path, Some(owner.uid), Some(owner.gid))
         .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(owner.mode)));

@@ -12,7 +12,9 @@ mod single;
 pub(crate) mod takeover;
 
 use crate::{Cluster, Findings, Stack};
-use shoal_api_types::swarm::VolumeRecord;
+use shoal_api_types::labels::SELINUX_RELABEL;
+use shoal_api_types::mount::MountType;
+use shoal_api_types::swarm::{ContainerSpec, VolumeRecord};
 use shoal_node_core_host::project_files::of_mount;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,6 +121,12 @@ pub fn attach(
         let deployed = cluster.service(&service.spec.name).map(|service| &service.spec);
         let before = service.spec.task_template.mounts().cloned().collect::<Vec<_>>();
         writer.rewrite(service, deployed);
+        service
+            .spec
+            .task_template
+            .container_spec
+            .iter_mut()
+            .for_each(relabel_only_binds);
         let Some(deployed) = deployed else {
             continue;
         };
@@ -135,4 +143,22 @@ pub fn attach(
         writer.findings.notes.extend(left.notes);
     }
     writer.finish()
+}
+
+/// Drops `:z` and `:Z` of the binds that were replaced. Only an admin may set their label.
+fn relabel_only_binds(container: &mut ContainerSpec) {
+    let Some(list) = container.labels.remove(SELINUX_RELABEL) else {
+        return;
+    };
+    let is_bind = |item: &str| {
+        let target = item.rsplit_once(':').map_or(item, |(target, _)| target);
+        container
+            .mounts
+            .iter()
+            .any(|mount| mount.target == target && mount.kind == MountType::Bind)
+    };
+    let kept = Vec::from_iter(list.split(',').filter(|item| is_bind(item))).join(",");
+    if !kept.is_empty() {
+        container.labels.insert(SELINUX_RELABEL.into(), kept);
+    }
 }

@@ -4,6 +4,7 @@ use super::{NOT_A_FILE, Project, contents, typed, unless_empty};
 use crate::Content;
 use crate::reader::Entry;
 use serde_json::{Value as Json, json};
+use shoal_api_types::labels::SELINUX_RELABEL;
 use shoal_api_types::mount::Mount;
 use shoal_api_types::sizes;
 use shoal_api_types::swarm::{ContainerSpec, ServiceSpec};
@@ -17,7 +18,8 @@ pub(super) fn translate(
 ) {
     for entry in service.get("volumes").items() {
         entry.skip_keys("consistency", "it is for Docker Desktop");
-        entry.skip_keys("bind.selinux", "containers get no SELinux labels");
+        // Only a bind needs it: nodes label volumes, configs and project files anyway.
+        let relabel = entry.at("bind.selinux").one_of(&["z", "Z"]);
         let kind = entry.get("type").one_of(&["volume", "bind", "tmpfs", "image"]);
         let source = entry.get("source").text().unwrap_or_default();
         let read_only = entry.get("read_only").is_true();
@@ -27,6 +29,16 @@ pub(super) fn translate(
         let mut mount = json!({"Type": kind, "Source": source, "Target": target, "ReadOnly": read_only});
         match kind {
             Some("bind") => {
+                match target.zip(relabel) {
+                    Some((target, _)) if target.contains(',') => {
+                        entry.note("is not relabelled for SELinux: its target has a comma")
+                    }
+                    Some((target, mode)) => {
+                        let list = container.labels.entry(SELINUX_RELABEL.into()).or_default();
+                        *list = format!("{list},{target}:{mode}").trim_start_matches(',').into();
+                    }
+                    None => {}
+                }
                 // `project_files` sees to the project's other paths.
                 let file = project
                     .sources

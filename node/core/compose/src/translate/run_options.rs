@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use shoal_api_types::swarm::run_options::LABEL_PREFIX;
 use shoal_api_types::swarm::{ContainerSpec, SeccompOpts};
 use shoal_node_core_host::binds;
+use shoal_node_core_host::selinux;
 use std::collections::BTreeMap;
 
 /// Keys whose value is that of the option.
@@ -175,7 +176,21 @@ fn add_security_option(
     let privileges = container.privileges.get_or_insert_default();
     match text.split_once(['=', ':']).unwrap_or((text, "true")) {
         ("no-new-privileges", value @ ("true" | "false")) => privileges.no_new_privileges = value == "true",
-        ("label", _) => entry.note("has no effect: containers get no SELinux labels"),
+        ("label", option) => {
+            let mut labels = selinux::Options {
+                context: privileges.selinux_context.take().unwrap_or_default(),
+                ..Default::default()
+            };
+            match labels.set(option) {
+                Err(why) => entry.refuse(why),
+                // A service's context has no field for it.
+                Ok(()) if !labels.file_type.is_empty() => {
+                    options.add("security-opt", format!("label={option}"))
+                }
+                Ok(()) => {}
+            }
+            privileges.selinux_context = Some(labels.context);
+        }
         ("seccomp", "builtin") => {}
         ("seccomp", path) if path != "unconfined" => match project.sources.file(path) {
             Ok(file) => {

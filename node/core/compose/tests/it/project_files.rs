@@ -315,3 +315,20 @@ fn what_would_lose_files_is_refused() {
         );
     }
 }
+
+#[test]
+fn only_host_paths_are_relabelled_for_selinux() {
+    let bind = |source, target, mode| json!({"type": "bind", "source": source, "target": target, "bind": {"selinux": mode}});
+    let binds = json!([
+        bind("/p/data", "/a", "Z"),
+        bind("/srv/b", "/b", "Z"),
+        bind("/srv/c", "/c", "z")
+    ]);
+    let mut stack = stack(&format!(
+        "a: {{image: i, volumes: {binds}, security_opt: ['label:level:s0:c1,c2']}}"
+    ));
+    attach(&mut stack, &Client::default(), &cluster(), &[]);
+    let container = json!(stack.services[0].spec.task_template.container_spec);
+    assert_eq!(container["Labels"]["shoal.selinux.relabel"], "/b:Z,/c:z");
+    assert_eq!(container["Privileges"]["SELinuxContext"]["Level"], "s0:c1,c2");
+}

@@ -25,6 +25,17 @@ pub struct Labels {
 }
 
 impl Labels {
+    /// Reads a policy's `contexts/lxc_contexts`. The result has no categories.
+    pub fn of_policy(text: &str) -> Option<Labels> {
+        let label = |key| {
+            setting(text, key)
+                .filter(|label| label.split(':').count() >= 4)
+                .map(String::from)
+        };
+        let (process, mount) = (label("process")?, label("file")?);
+        Some(Labels { process, mount }.at_level(SHARED_LEVEL))
+    }
+
     pub fn level(&self) -> &str {
         self.process.splitn(4, ':').nth(3).unwrap_or_default()
     }
@@ -59,34 +70,6 @@ impl Labels {
 fn replace(label: &str, fields: [&str; 4]) -> String {
     let pairs = label.splitn(4, ':').zip(fields);
     Vec::from_iter(pairs.map(|(old, new)| if new.is_empty() { old } else { new })).join(":")
-}
-
-/// The labels that the host's policy provides for containers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Policy {
-    /// Without categories.
-    pub labels: Labels,
-    /// For files that containers may read and execute.
-    pub read_only: String,
-}
-
-impl Policy {
-    /// Reads the policy's `contexts/lxc_contexts`.
-    pub fn parse(text: &str) -> Option<Policy> {
-        let label = |key| {
-            setting(text, key)
-                .filter(|label| label.split(':').count() >= 4)
-                .map(String::from)
-        };
-        Some(Policy {
-            labels: Labels {
-                process: label("process")?,
-                mount: label("file")?,
-            }
-            .at_level(SHARED_LEVEL),
-            read_only: label("ro_file").or_else(|| label("file"))?,
-        })
-    }
 }
 
 /// The value of a `key = "value"` line in one of SELinux's configuration files.

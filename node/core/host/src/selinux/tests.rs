@@ -23,7 +23,7 @@ fn binds(label: &str) -> Result<Vec<String>, String> {
 
 #[test]
 fn options_replace_fields_of_the_policys_labels() {
-    let labels = Policy::parse(CONTEXTS).unwrap().labels.at_level("s0:c1,c2");
+    let labels = Labels::of_policy(CONTEXTS).unwrap().at_level("s0:c1,c2");
     assert_eq!(labels.process, "u:r:container_t:s0:c1,c2");
     assert_eq!(labels.for_files(Sharing::Shared), "u:object_r:file_t:s0");
     let options =
@@ -47,7 +47,7 @@ fn options_replace_fields_of_the_policys_labels() {
         assert!(parse(wrong).is_err(), "{wrong}");
     }
     assert_eq!(
-        Policy::parse("process = u:r:t\nfile = u:r:t"),
+        Labels::of_policy("process = u:r:t\nfile = u:r:t"),
         None,
         "a policy without levels"
     );
@@ -92,12 +92,12 @@ fn a_services_label_names_its_binds() {
 
 #[test]
 fn mutated_input_never_panics_or_ends_a_quotation() {
-    let labels = Policy::parse(CONTEXTS).unwrap().labels;
+    let labels = Labels::of_policy(CONTEXTS).unwrap();
     let seeds = [CONTEXTS, PASSWD, "label=level:s0:c1,c2 label=user:u", "/a:z,/b:Z"];
     shoal_tests_mutate::mutations(&seeds, 4000, |input| {
         let text = String::from_utf8_lossy(input);
         let _ = (
-            Policy::parse(&text),
+            Labels::of_policy(&text),
             Protected::homes_in(&text).count(),
             binds(&text),
         );

@@ -15,7 +15,7 @@ use shoal_api_backend::CreateContainer;
 use shoal_api_types::container::{CreateRequest, CreateResponse, HostConfig};
 use shoal_api_types::mount::MountType;
 use shoal_api_types::network::EndpointSettings;
-use shoal_node_core_host::{binds, labels, names, signals};
+use shoal_node_core_host::{binds, labels, names, selinux, signals};
 use shoal_node_core_pod::Member;
 use shoal_node_drivers_images::{Image, Images};
 use shoal_node_drivers_runtime::quota::Quotas;
@@ -124,6 +124,11 @@ impl Creator {
             }
         };
         self.name_containers(&mut host_config)?;
+        // Before the merge: an image's label must not relabel the host's files.
+        let bind_modes = match of_task {
+            true => selinux::relabelled_binds(&config).map_err(invalid)?,
+            false => BTreeMap::new(),
+        };
         let own_hostname = config.hostname.clone();
         let requested = (pod.is_none() && !of_task).then(|| Box::new(config.clone()));
         let mut config = match pod {
@@ -180,6 +185,7 @@ impl Creator {
             requested,
             copied: predecessor.map(|old| old.copied.clone()).unwrap_or_default(),
             recreate: None,
+            selinux: None,
         };
         if let Some(old) = predecessor {
             record.networks.clone_from(&old.networks);
@@ -188,7 +194,13 @@ impl Creator {
         }
         record.inherit(&self.checks.defaults);
         let dir = self.actors.directories.containers.join(id);
-        if let Err(e) = self.make(&record, &image, &dir, &resolved.fill).await {
+        let selinux = &self.checks.confinement.selinux;
+        let made = async {
+            warnings.extend(selinux.assign(&mut record, &bind_modes, predecessor)?);
+            self.make(&record, &image, &dir, &resolved.fill).await
+        };
+        if let Err(e) = made.await {
+            selinux.release(id);
             self.undo(id, &record.mounts, &dir).await;
             mounts::undo(&self.volumes, id, &resolved).await;
             self.volumes.forget_pending(id);
@@ -201,6 +213,7 @@ impl Creator {
             dir,
         };
         self.registry.insert(spawn(&self.actors, stored));
+        selinux.release(id);
         self.volumes.forget_pending(id);
         self.actors.events.publish("container", "create", id, attributes);
         warnings.extend(resolved.warnings);

@@ -72,6 +72,8 @@ impl Describer {
             links.into()
         };
         let execs = self.execs.of(&record.id);
+        let pid = view.phase().is_live().then_some(view.state.pid);
+        let labels = self.confinement.selinux.shown(record, pid);
         ContainerInspect {
             id: record.id.clone(),
             created: clock::timestamp(record.created),
@@ -98,6 +100,8 @@ impl Describer {
                 None if self.confinement.host.apparmor => "unconfined".into(),
                 None => String::new(),
             },
+            process_label: labels.map(|labels| labels.process.clone()).unwrap_or_default(),
+            mount_label: labels.map(|labels| labels.mount.clone()).unwrap_or_default(),
             host_config: host,
             graph_driver: Some(self.graph_driver(record)),
             mounts: record.mounts.iter().map(|m| m.point.clone()).collect(),

@@ -12,6 +12,7 @@ use crate::error::{Result, failed, invalid, io, system};
 use crate::roots::Roots;
 use crate::runtimes;
 use crate::state::{EXIT, Record, Registry, Run};
+use crate::volumes::VolumeTable;
 use shoal_node_core_host::ocispec::{Device, Input, Mount, Namespaces, Ns, Process, Rights, Shm};
 use shoal_node_core_host::{devices as device_words, env};
 use shoal_node_drivers_shim::Rootfs;
@@ -25,6 +26,7 @@ use std::sync::Arc;
 pub struct Preparer {
     pub registry: Registry,
     pub networks: NetworkTable,
+    pub volumes: VolumeTable,
     pub roots: Roots,
     pub groups: ControlGroups,
     pub confinement: Arc<Confinement>,
@@ -87,6 +89,9 @@ impl Preparer {
             )?,
             ..self.input(record, &network, rights, granted)?
         };
+        let selinux = &self.confinement.selinux;
+        selinux.label_files(record, dir, &input.files)?;
+        selinux.label_mounts(record, &self.volumes, places)?;
         let start = Start {
             id: record.id.clone(),
             rootfs: self.roots.with_mount_points(rootfs)?,
@@ -191,6 +196,7 @@ impl Preparer {
             daemon_in_userns: self.confinement.host.in_userns,
             annotations: host.annotations.clone().into_map(),
             ids: self.confinement.ids(record)?,
+            selinux: self.confinement.selinux.labels(record).cloned(),
             namespaces,
             ..Input::default()
         })

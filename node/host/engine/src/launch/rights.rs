@@ -4,6 +4,7 @@ use super::identity::Source;
 use super::seccomp::{self, Filter, Profiles};
 use crate::error::{Result, invalid, rejected};
 use crate::host::Host;
+use crate::selinux::Selinux;
 use crate::state::Record;
 use crate::subids::Subids;
 use oci_spec::runtime::Capability;
@@ -17,6 +18,7 @@ pub struct Confinement {
     pub host: Host,
     pub profiles: Profiles,
     pub subids: Subids,
+    pub selinux: Selinux,
 }
 
 impl Confinement {

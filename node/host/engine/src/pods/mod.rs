@@ -10,6 +10,7 @@ pub use sandbox::Setup;
 use crate::containers::Containers;
 use crate::control_groups::ControlGroups;
 use crate::host::Host;
+use crate::selinux::Selinux;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -36,6 +37,10 @@ impl Pods {
             // kubelet's volumes need ID-mapped mounts of tmpfs.
             user_namespaces: host.kernel >= (6, 3),
         }
+    }
+
+    fn selinux(&self) -> &Selinux {
+        &self.containers.creator.checks.confinement.selinux
     }
 
     fn host(&self) -> &Host {

@@ -70,6 +70,9 @@ impl Pods {
         files::make_dir(&root, 0o755)
             .and_then(|()| std::fs::set_permissions(&root, PermissionsExt::from_mode(0o755)))
             .map_err(io("create", root.display()))?;
+        if let Some(labels) = &sandbox.selinux {
+            crate::selinux::label_own(&root, &labels.mount)?;
+        }
         Ok(Launch {
             id: sandbox.id.clone(),
             spec: ocispec::build(&self.input(sandbox, setup)).map_err(rejected)?,
@@ -149,6 +152,7 @@ impl Pods {
             cgroup_v2: host.cgroup_v2,
             daemon_in_userns: host.in_userns,
             ids: sandbox.id_map(),
+            selinux: sandbox.selinux.clone(),
             ..Input::default()
         }
     }

@@ -21,6 +21,19 @@ pub struct Setup {
 }
 
 impl Pods {
+    /// Chooses the SELinux labels of a new sandbox. [`Pods::destroy_sandbox`] frees their level.
+    pub fn label_sandbox(&self, sandbox: &mut Sandbox, security_options: &[String]) -> Result<()> {
+        sandbox.selinux = self.selinux().allocate(&sandbox.id, security_options)?;
+        Ok(())
+    }
+
+    /// Keeps new containers from getting the level of a sandbox that an earlier daemon created.
+    pub fn reserve_level(&self, sandbox: &Sandbox) {
+        if let Some(labels) = &sandbox.selinux {
+            self.selinux().reserve(&sandbox.id, labels);
+        }
+    }
+
     /// Returns the shim of the pod's process 1, if it has one. After an error the caller must destroy the sandbox.
     /// Its two directories must exist.
     pub async fn create_sandbox(&self, sandbox: &Sandbox, setup: &Setup) -> Result<Option<Shim>> {
@@ -74,6 +87,7 @@ impl Pods {
     /// Removes the process, the mounts and the run directory, as far as they exist.
     pub async fn destroy_sandbox(&self, sandbox: &Sandbox) -> Result<()> {
         self.kill_process(sandbox).await;
+        self.selinux().release(&sandbox.id);
         let (dir, named) = (sandbox.run_dir.clone(), sandbox.named_netns());
         blocking(move || {
             if let Some(path) = named {
@@ -144,5 +158,9 @@ fn mount_shm(sandbox: &Sandbox) -> Result<()> {
     files::make_dir(&path, 0o700).map_err(io("create", path.display()))?;
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     rustix::mount::mount("shm", &path, "tmpfs", flags, Some(c"mode=1777,size=65536k"))
-        .map_err(|e| failed(format!("mount {}", path.display()), e))
+        .map_err(|e| failed(format!("mount {}", path.display()), e))?;
+    sandbox
+        .selinux
+        .iter()
+        .try_for_each(|labels| crate::selinux::label_own(&path, &labels.mount))
 }

@@ -233,10 +233,10 @@ pub(crate) fn overlay(rootfs: Rootfs) -> Base {
         },
         Rootfs::Directory(path) => runtime::Rootfs::Directory(path),
     };
-    match rootfs.detached() {
+    match rootfs.detached(None) {
         Ok(root) => Base::Detached(root),
         // Older kernels take many layers only by the older call, or say why not.
-        Err(_) => Base::Attached(Box::new(move || rootfs.attached().map_err(|e| e.to_string()))),
+        Err(_) => Base::Attached(Box::new(move || rootfs.attached(None).map_err(|e| e.to_string()))),
     }
 }
 

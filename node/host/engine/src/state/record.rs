@@ -9,6 +9,7 @@ use shoal_api_types::mount::MountPoint;
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::health::Health;
 use shoal_node_core_host::lifecycle::{Policy, Rules, State, Time};
+use shoal_node_core_host::selinux::Labels;
 use shoal_node_networks::{Endpoint, EndpointRequest, is_shown};
 use shoal_node_os::file::Draft;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -58,6 +59,9 @@ pub struct Record {
     pub copied: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recreate: Option<Box<Recreate>>,
+    /// Chosen at the creation, if the daemon labelled containers then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selinux: Option<Labels>,
 }
 
 /// The journal of a recreate. Each container that takes part has it; that of the old one decides the outcome.

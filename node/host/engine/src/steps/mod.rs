@@ -69,6 +69,11 @@ impl Steps {
         launch::requests::discovered(&self.0.preparer.cdi_dirs)
     }
 
+    /// The SELinux label of a socket to which steps may connect.
+    pub fn socket_label(&self) -> Option<&str> {
+        Some(&self.0.preparer.confinement.selinux.policy()?.process)
+    }
+
     /// Ends and removes what a daemon that was killed has left of its steps. Their addresses are free already: nobody holds them
     /// again.
     pub(crate) async fn recover(&self) {
@@ -103,8 +108,13 @@ impl Runner {
                 .collect();
             let _ = output.try_send((Stream::Err, text.into()));
         }
-        let record = Arc::new(self.preparer.record(&id, &step));
+        let mut record = self.preparer.record(&id, &step);
         host.admit(|own| own.against_limits(&record.host.resources))?;
+        let selinux = &self.preparer.confinement.selinux;
+        if !step.insecure {
+            record.selinux = selinux.allocate(&id, &[])?;
+        }
+        let (record, upper) = (Arc::new(record), step.root.upper.clone());
         let mut endpoints = Vec::new();
         let begun = self.begin(step, &record, &dir, &mut endpoints, cancel).await;
         let ended = match begun {
@@ -112,13 +122,17 @@ impl Runner {
             Err(error) => Err(error),
         };
         self.networks.release(&id, &endpoints);
+        selinux.release(&id);
         let (groups, points) = (self.groups.clone(), self.preparer.mount_points(&id));
         let removed = blocking(move || {
             groups.clear(&parent, &id);
             for dir in [&dir, &points] {
                 files::remove_tree(dir).map_err(crate::error::io("remove", dir.display()))?;
             }
-            Ok(())
+            match record.selinux {
+                Some(_) => crate::selinux::reset(&upper),
+                None => Ok(()),
+            }
         });
         if let Err(error) = removed.await {
             tracing::warn!(%error, "could not clean up after a build step");

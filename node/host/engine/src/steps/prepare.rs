@@ -13,6 +13,7 @@ use shoal_api_types::container::{Config, DeviceRequest, HostConfig, Resources, U
 use shoal_node_core_build::Network;
 use shoal_node_core_build::process::{self, Mount, Process, Root};
 use shoal_node_core_host::ocispec::{self, Input, ReadOnly, Rights, Shm, resources};
+use shoal_node_core_host::selinux::Sharing;
 use shoal_node_core_host::subids::IdMap;
 use shoal_node_core_host::task::TaskFile;
 use shoal_node_core_host::{binds, env};
@@ -174,6 +175,13 @@ impl Preparer {
             &network,
             endpoints,
         )?;
+        confinement.selinux.label_files(record, dir, &files)?;
+        for mount in &step.mounts {
+            // Other steps use the same cache or context, also at the same time.
+            if let (process::Source::Host(path), Some(labels)) = (&mount.source, &record.selinux) {
+                crate::selinux::label_own(path, &labels.for_files(Sharing::Shared))?;
+            }
+        }
         files.retain(|(_, target)| !step.hide_hostname || *target != HOSTNAME_FILE);
         if matches!(network, launch::Network::Of { .. }) {
             // Another container's, which a step must not write to.
@@ -184,6 +192,7 @@ impl Preparer {
             mounts,
             files,
             ids,
+            selinux: record.selinux.clone(),
             ..self.input(step, record, &network, rights, granted)?
         };
         let start = Start {

@@ -71,6 +71,9 @@ impl System {
         if config.rootless {
             security.push("name=rootless".into());
         }
+        if self.confinement.selinux.policy().is_some() {
+            security.push("name=selinux".into());
+        }
         if host.cgroup_v2 {
             security.push("name=cgroupns".into());
         }
@@ -188,6 +191,12 @@ impl System {
 
     fn warnings(&self) -> Slice<String> {
         let (support, mut out) = (self.groups.support, Vec::new());
+        out.extend(
+            self.confinement
+                .selinux
+                .warning()
+                .map(|text| format!("WARNING: {text}")),
+        );
         for (supported, feature) in [
             (support.memory, "memory limit"),
             (support.swap, "swap limit"),

@@ -1,0 +1,90 @@
+//! SELinux: the host's policy, and the labels of new processes and file systems.
+
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+use std::path::Path;
+use std::process::Command;
+
+use oci_spec::runtime::Spec;
+use rustix::fs::{Mode, OFlags};
+
+use crate::error::{Result, doing};
+
+const MODULE: &str = include_str!("selinux.cil");
+const MODULE_LABEL: &str = "system_u:object_r:shoal_module_1_t:s0";
+/// Only the reference policy has this type. `container-selinux` already has the module's rules.
+const REFERENCE_LABEL: &str = "system_u:object_r:dockerd_exec_t:s0";
+
+/// Whether the kernel has a policy, enforcing or permissive.
+pub fn is_enabled() -> bool {
+    Path::new("/sys/fs/selinux/class/process").exists()
+}
+
+/// Whether the loaded policy defines every part of a label, and allows their combination.
+pub fn is_valid(label: &str) -> bool {
+    std::fs::write("/sys/fs/selinux/context", label).is_ok()
+}
+
+pub fn needs_module() -> bool {
+    is_valid(REFERENCE_LABEL) && !is_valid(MODULE_LABEL)
+}
+
+/// Adds our module to the host's policy permanently. This recompiles the whole policy. The file's name becomes the module's.
+pub fn install_module(file: &Path) -> Result<(), String> {
+    std::fs::write(file, MODULE).map_err(|e| format!("write {}: {e}", file.display()))?;
+    // The domain of semodule may not read our files or write to our pipes.
+    let run = || {
+        keep_domain();
+        Command::new("/usr/sbin/semodule")
+            .arg("--install")
+            .arg(file)
+            .output()
+    };
+    let output = std::thread::scope(|scope| scope.spawn(run).join()).map_err(|_| "semodule did not run")?;
+    let output = output.map_err(|e| format!("run semodule of the package policycoreutils: {e}"))?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ")),
+    }
+}
+
+/// Programs that this thread starts from now on stay in its domain. If that is refused, the policy's transitions apply.
+pub(crate) fn keep_domain() {
+    if is_enabled()
+        && let Ok(own) = std::fs::read("/proc/thread-self/attr/current")
+    {
+        let _ = std::fs::write("/proc/thread-self/attr/exec", own);
+    }
+}
+
+pub(crate) fn mount_label(spec: &Spec) -> Option<&str> {
+    spec.linux().as_ref()?.mount_label().as_deref()
+}
+
+/// The attributes of a new process, opened while `/proc` is the host's.
+pub(crate) struct Attributes([OwnedFd; 2]);
+
+impl Attributes {
+    pub fn open() -> Result<Attributes> {
+        let open = |path: &str| {
+            rustix::fs::open(path, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())
+                .map_err(doing("open the process's SELinux attributes"))
+        };
+        Ok(Attributes([
+            open("/proc/self/attr/exec")?,
+            open("/proc/self/attr/keycreate")?,
+        ]))
+    }
+
+    pub fn descriptors(&self) -> [RawFd; 2] {
+        self.0.each_ref().map(AsRawFd::as_raw_fd)
+    }
+
+    /// Labels the next program and the keyrings that are created before it.
+    pub fn confine(&self, label: &str) -> Result<()> {
+        let written = self
+            .0
+            .iter()
+            .try_for_each(|file| rustix::io::write(file, label.as_bytes()).map(drop));
+        written.map_err(doing(format_args!("apply the SELinux label {label}")))
+    }
+}
