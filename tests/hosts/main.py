@@ -1,7 +1,8 @@
-"""Runs parts of the host tier in as few boots as they allow. Called by ./run with BASE DISK LOGS [PART...]."""
+"""Runs parts of the host tier in as few boots as they allow. Called by ./run with SCRATCH LOGS [PART...]."""
 
 import os
 import re
+import subprocess
 import sys
 import time
 from collections.abc import Callable
@@ -16,11 +17,14 @@ import upgrade
 from machine import MEMORY_MIB, Files, Machine, MachineError
 
 THREE_HOSTS = {"cluster": cluster.run, "tutorial": tutorial.run, "up": up.run, "upgrade": upgrade.run}
+HERE = Path(__file__).parent
+DEFAULT_SUITE = os.environ.get("SHOAL_SUITE", "bookworm")
 
 
 @dataclass(frozen=True)
 class Case:
     name: str
+    suite: str
     kernel: str
     own_boot: bool
     timeout: int
@@ -30,9 +34,10 @@ class Case:
 
     @staticmethod
     def read(path: Path) -> "Case":
-        header = dict(re.findall(r"^# (kernel|boot|timeout|memory|clock|only): (.*)$", path.read_text(), re.MULTILINE))
+        header = dict(re.findall(r"(?m)^# (debian|kernel|boot|timeout|memory|clock|only): (.*)$", path.read_text()))
         return Case(
             name=path.stem,
+            suite=header.get("debian", DEFAULT_SUITE),
             kernel=header.get("kernel", ""),
             own_boot=header.get("boot") == "own",
             timeout=int(header.get("timeout", 600)),
@@ -104,17 +109,33 @@ def report(name: str, part: Callable[[], bool]) -> bool:
     return passed
 
 
+def install(scratch: Path, logs: Path, suite: str, selinux: bool) -> Files:
+    """Makes the disk of a Debian release, with the package and the cases."""
+    environment = {**os.environ, "SHOAL_SUITE": suite, "SELINUX": "1" if selinux else ""}
+    base = Path(subprocess.check_output([HERE / "base-image"], env=environment, text=True).strip())
+    subprocess.check_call(["cp", "--sparse=always", "--reflink=auto", str(base / "root.img"), str(scratch)])
+    subprocess.check_call(["unshare", "--mount", "--propagation=private", str(HERE / "install"), str(scratch)], env=environment)
+    return Files(base, scratch / "root.img", logs)
+
+
 def main() -> int:
-    files = Files(*(Path(argument).resolve() for argument in sys.argv[1:4]))
-    files.logs.mkdir(parents=True, exist_ok=True)
+    scratch, logs = (Path(argument).resolve() for argument in sys.argv[1:3])
+    logs.mkdir(parents=True, exist_ok=True)
     folder = Path(os.environ["SHOAL_CASES"])
-    parts = sys.argv[4:] or [*sorted(path.stem for path in folder.glob("*.sh") if not Case.read(path).only_named), *THREE_HOSTS]
+    parts = sys.argv[3:] or [*sorted(path.stem for path in folder.glob("*.sh") if not Case.read(path).only_named), *THREE_HOSTS]
     cases = [Case.read(folder / f"{name}.sh") for name in parts if name not in THREE_HOSTS]
     cases.sort(key=lambda case: (case.own_boot, case.kernel))
-    host = Host(files)
-    failed = [case.name for case in cases if not report(case.name, partial(host.run, case))]
-    host.close()
-    failed += [name for name, run in THREE_HOSTS.items() if name in parts and not report(name, partial(run, files))]
+    clusters = {name: run for name, run in THREE_HOSTS.items() if name in parts}
+    failed: list[str] = []
+    for suite in sorted({case.suite for case in cases} | ({DEFAULT_SUITE} if clusters else set())):
+        own = [case for case in cases if case.suite == suite]
+        files = install(scratch, logs, suite, any("security=selinux" in case.kernel for case in own))
+        host = Host(files)
+        failed += [case.name for case in own if not report(case.name, partial(host.run, case))]
+        host.close()
+        if suite == DEFAULT_SUITE:
+            failed += [name for name, run in clusters.items() if not report(name, partial(run, files))]
+        files.disk.unlink()
     print(f"failed: {' '.join(failed)}" if failed else f"all {len(parts)} parts passed")
     return 1 if failed else 0
 

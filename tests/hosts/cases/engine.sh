@@ -1,9 +1,9 @@
 # shellcheck shell=bash
-# The engine with the package's defaults, on a host with systemd, cgroup v2 and AppArmor.
+# The engine with the package's defaults, on a host with systemd, cgroup v2 and AppArmor. selinux-engine.sh runs it with SELinux.
 is "systemd is PID 1" systemd "$(cat /proc/1/comm)"
 info=$(docker info --format '{{.CgroupVersion}} {{.MemoryLimit}} {{.PidsLimit}} {{.SecurityOptions}}')
 has "cgroup v2 with its controllers" "2 true true" "$info"
-has "AppArmor is in use" name=apparmor "$info"
+has "the security module is in use" "name=${security_module:-apparmor}" "$info"
 for group in system.slice system.slice/shoald.service; do
   is "the memory of $group is protected" $((128 << 20)) "$(cat "/sys/fs/cgroup/$group/memory.min")"
 done
@@ -19,13 +19,13 @@ is "limits are set" "67108864 50000 100000 50 0" \
   "$(docker exec -w /sys/fs/cgroup web cat memory.max cpu.max pids.max cpuset.cpus | xargs)"
 docker update -m 96m --memory-swap 96m web >/dev/null
 is "stats show an updated limit" 96MiB "$(docker stats --no-stream --format '{{.MemUsage}}' web | sed 's/.* //')"
-is "exec is confined" "docker-default (enforce)" "$(docker exec web cat /proc/self/attr/current)"
+has "exec is confined" "${confined:-docker-default (enforce)}" "$(docker exec web cat /proc/self/attr/current | tr -d '\0')"
 is "exec has a terminal" /dev/pts/0 "$(docker exec -t web tty | tr -d '\r')"
 is "a published port, from outside" hello "$(in_outside curl -fsS -m 20 http://198.51.100.1:8080/)"
 is "a published port, on loopback" hello "$(curl -fsS -m 20 http://127.0.0.1:8080/)"
 is "names, the outside and a shared volume" "hello hello kept" "$(docker run --rm --network app -v data:/data busybox \
   sh -c 'wget -qO- http://web/; wget -qO- http://198.51.100.2/; cat /data/file' | xargs)"
-is "AppArmor denies mounts, and the cgroup denies devices" "no-mount no-disk" "$(docker run --rm --cap-add SYS_ADMIN busybox \
+is "the module denies mounts, and the cgroup denies devices" "no-mount no-disk" "$(docker run --rm --cap-add SYS_ADMIN busybox \
   sh -c "mount -t tmpfs x /tmp || echo no-mount; mknod /dev/disk b $(stat -c '%Hr %Lr' /dev/vda); head -c1 /dev/disk || echo no-disk" \
   2>/dev/null | xargs)"
 

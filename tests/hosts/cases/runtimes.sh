@@ -2,7 +2,7 @@
 # crun as the runtime, and remapped users with it and with the built-in runtime, under cgroup v2.
 # boot: own
 
-runtimes='"runtimes": {"crun": {"path": "/usr/bin/crun"}}'
+runtimes='"runtimes": {"crun": {"path": "/usr/bin/crun"}}'${more_settings:-}
 configure "{$runtimes}"
 is "crun makes containers" $'hi\n7' "$(output_of --runtime crun busybox sh -c 'echo hi; exit 7'; echo $?)"
 docker run -d --name two --runtime crun -m 64m busybox sleep 1000 >/dev/null

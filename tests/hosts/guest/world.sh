@@ -6,7 +6,7 @@ world=/var/tmp/world
 on() { shoal-test-host exec "$world" "host$1" "${@:2}"; }
 # docker_on N ARG...
 docker_on() { docker -H "unix://$world/host$1/shoal.sock" "${@:2}"; }
-start_daemon() { shoal-test-host start "$world" "host$1" /usr/bin; }
+start_daemon() { shoal-test-host start "$world" "host$1" /usr/bin ${daemon_option:+"$daemon_option"}; }
 
 defer "shoal-test-host down $world"
 for n in 1 2 3; do
