@@ -1,5 +1,6 @@
 //! Exit codes, error messages and interruption by signals.
 
+use shoal_cli_platform::file::is_broken_pipe;
 pub use shoal_cli_platform::interruption;
 
 /// An error with its own exit code and message.
@@ -33,12 +34,11 @@ pub fn error_message(error: &anyhow::Error) -> String {
 
 /// The reader of our output has gone (`shoal logs x | head`). A broken connection to the daemon is another matter.
 pub fn is_closed_output(error: &anyhow::Error) -> bool {
-    let closed = |e: &std::io::Error| e.kind() == std::io::ErrorKind::BrokenPipe;
     let on_the_way = |cause: &(dyn std::error::Error + 'static)| cause.is::<shoal_api_client::Error>();
     !error.chain().any(on_the_way)
         && error
             .chain()
-            .any(|cause| cause.downcast_ref::<std::io::Error>().is_some_and(closed))
+            .any(|cause| cause.downcast_ref::<std::io::Error>().is_some_and(is_broken_pipe))
 }
 
 /// Decides by the number at the end of an OS error, since Windows translates the text.
@@ -46,7 +46,7 @@ pub fn names_broken_pipe(message: &str) -> bool {
     let code = message
         .rsplit_once("(os error ")
         .and_then(|(_, rest)| rest.strip_suffix(')')?.parse().ok());
-    code.is_some_and(|code| std::io::Error::from_raw_os_error(code).kind() == std::io::ErrorKind::BrokenPipe)
+    code.is_some_and(|code| is_broken_pipe(&std::io::Error::from_raw_os_error(code)))
 }
 
 pub fn is_local_daemon_missing(error: &anyhow::Error) -> bool {

@@ -2,8 +2,8 @@
 
 use crate::system::file::sync_directory;
 pub use crate::system::file::{
-    attributes, create_new, create_private_directory, create_special, lock_directory, set_file_mode,
-    set_mode, set_time, symlink,
+    attributes, create_new, create_private_directory, create_special, is_broken_pipe, lock_directory,
+    set_file_mode, set_mode, set_time, symlink,
 };
 use std::ffi::OsString;
 use std::fs::{self, File};

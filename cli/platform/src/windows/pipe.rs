@@ -4,6 +4,7 @@
 //! both ends read it as bytes: in message mode, a read that is shorter than the message is an error.
 
 use super::ffi::{check_handle, wide};
+use super::file::is_broken_pipe;
 use super::security::OnlyUser;
 use std::fs::File;
 use std::io;
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::windows::named_pipe::{ClientOptions, NamedPipeClient, NamedPipeServer};
 use tokio::task::JoinHandle;
-use windows_sys::Win32::Foundation::{ERROR_PIPE_BUSY, ERROR_PIPE_NOT_CONNECTED};
+use windows_sys::Win32::Foundation::ERROR_PIPE_BUSY;
 use windows_sys::Win32::Storage::FileSystem::{
     FILE_FLAG_FIRST_PIPE_INSTANCE, FILE_FLAG_OVERLAPPED, PIPE_ACCESS_DUPLEX, SECURITY_ANONYMOUS,
     SECURITY_IMPERSONATION,
@@ -128,7 +129,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Pipe<T> {
         let space = buffer.remaining();
         if !self.has_read_end && space > 0 {
             match ready!(Pin::new(&mut self.inner).poll_read(cx, buffer)) {
-                Err(error) if !is_disconnected(&error) => return Poll::Ready(Err(error)),
+                Err(error) if !is_broken_pipe(&error) => return Poll::Ready(Err(error)),
                 _ => self.has_read_end = buffer.remaining() == space,
             }
         }
@@ -165,17 +166,13 @@ impl<T: AsyncWrite + AsHandle + Unpin> AsyncWrite for Pipe<T> {
                     Writing::Drained
                 }
                 Writing::Drained => match ready!(Pin::new(&mut *inner).poll_write(cx, &[])) {
-                    Err(error) if !is_disconnected(&error) => return Poll::Ready(Err(error)),
+                    Err(error) if !is_broken_pipe(&error) => return Poll::Ready(Err(error)),
                     _ => Writing::Closed,
                 },
                 Writing::Closed => return Poll::Ready(Ok(())),
             };
         }
     }
-}
-
-fn is_disconnected(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::BrokenPipe || error.raw_os_error() == Some(ERROR_PIPE_NOT_CONNECTED as i32)
 }
 
 #[cfg(test)]
