@@ -101,7 +101,7 @@ case_stack() {
   echo page >site/css/main
   touch site/css/draft
   echo 'site/css/draft' >.shoalignore
-  for file in data/seed settings password app/built; do basename $file >$file; done
+  for file in data/seed settings password app/built; do echo "${file#*/}" >$file; done
   printf 'FROM busybox\nCOPY built /\n' >app/Dockerfile
   cat >compose.yaml <<'END'
 services:
@@ -131,8 +131,8 @@ case_files() {
   native run --rm -v "$id:/data" busybox touch /data/file
   shoal volume backup -o "$here\\volume.tar" "$id"
   shoal swarm backup --key-file key -o swarm.backup
-  # Wine derives a mode from the access list.
-  [[ $(stat -c %a volume.tar key) == ?00?*00 ]]
+  # Wine derives a mode from the access list, and gives the group the same access as the user.
+  [[ $(stat -c %a volume.tar key) == ??0?*0 ]]
   printf '@echo %%1>helper.log\r\n' >"$drive/bin/docker-credential-script.cmd"
   echo '{"credsStore": "script"}' | utf16 >config.json
   shoal --config "$here" --context default logout registry.test
@@ -146,7 +146,8 @@ case_console() {
   exec 3<>keys
   local program='stty raw -echo; printf "\377ready"; head -c 3 | od -An -tx1; stty size; exit 5' status=0
   echo "$program" >program
-  timeout 300 script -qefc "stty rows 31 cols 97; wine shoal.exe run -it --name $id -v .:/a busybox sh /a/program" screen <&3 &
+  # Wine leaves the Unix terminal's signal keys on.
+  timeout 300 script -qefc "stty -isig rows 31 cols 97; wine shoal.exe run -it --name $id -v .:/a busybox sh /a/program" screen <&3 &
   eventually grep ready screen
   # Ctrl-C and Ctrl-Z are keys, and the input continues after them.
   for key in '\003' '\032' a; do printf %b "$key" >&3 && sleep 1; done
