@@ -17,6 +17,7 @@ fn an_interrupted_command_is_finished_and_the_cluster_grows() {
     // The default source, and one whose name would be shell code.
     servers.release("target/package", "0.4.0", "");
     servers.release("it's;$(new)", "9.0.0", "echo shoald 9.0.0, commit 1; exit");
+    servers.on(1, "touch /run/test/hold");
     servers.on(2, "touch /run/test/hold; echo 'echo welcome' >/etc/ssh/sshrc");
     let two = "swarm up admin@host1 root@host2:2222";
     let command = servers
@@ -25,12 +26,15 @@ fn an_interrupted_command_is_finished_and_the_cluster_grows() {
         .spawn()
         .unwrap();
     eventually("the installer runs", TIMEOUT, || {
-        servers.on(2, "ls /run/test").contains("installs").then_some(())
+        (1..=2)
+            .all(|number| servers.on(number, "ls /run/test").contains("installs"))
+            .then_some(())
     });
     kill(Pid::from_raw(command.id().cast_signed()), Signal::SIGINT).unwrap();
     let output = command.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(130), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stderr).contains("Repeat the command"));
+    servers.on(1, "rm /run/test/hold");
     servers.on(2, "rm /run/test/hold");
     assert!(servers.shoal(two).contains("Nodes: 2, managers: 1"));
     assert_eq!(servers.on(2, "cat /run/test/installs"), "started");
