@@ -137,7 +137,11 @@ run_daemon() {
   check_data
   check_shares
   set -- -H fd:// --data-root "$(data_root)"
-  if is_wsl; then set -- "$@" --windows-drives /mnt; fi
+  if is_wsl; then
+    set -- "$@" --windows-drives /mnt
+    # WSL's own subnet can move within the usual pools, onto a network that containers already have.
+    is_configured default-address-pools || set -- "$@" --default-address-pool base=10.199.0.0/16,size=24
+  fi
   is_configured shared-folders || while IFS= read -r share; do
     [ -z "$share" ] || set -- "$@" --shared-folder "$share"
   done <<END
@@ -199,6 +203,7 @@ install_shoal() {
   retry check_provisioned
   scratch=$(mktemp -d /var/tmp/shoal.XXXXXX)
   trap 'rm -rf "$scratch"' EXIT
+  trap 'exit 1' HUP INT PIPE TERM
   deb=$scratch/shoal.deb
   cat >"$deb"
   [ -z "${1:-}" ] || [ "$(sha256sum <"$deb")" = "$1  -" ] || fail "the package was damaged on its way into the machine: repeat the command"

@@ -71,12 +71,13 @@ lima_first_start() {
 }
 
 lima_upgrade() {
-  local before
-  before=$(started)
+  local before daemon
+  before=$(started) daemon=$(as_root cat /run/shoald.pid)
   mkdir -p "$WORK/broken"
   (cd "$WORK/broken" && head -c 100000 "$DEB" >shoal_9_amd64.deb && sha256sum -- *.deb >SHA256SUMS)
   expect 'a broken package is refused' '1:*nothing was changed*' shoal machine upgrade --from "$WORK/broken"
   expect 'upgrade' '0:*is running*' shoal machine upgrade --from "$WORK/release"
+  expect 'the daemon was replaced' '1:' as_root test -e "/proc/$daemon"
   expect 'a repeated start' '0:*is running*' shoal machine start
   expect 'rm without a terminal only names the volumes' '1:*notes*--force*' shoal machine rm
   expect 'no container was restarted or replaced' "0:$before" started
@@ -123,14 +124,18 @@ wsl_boot() {
   mkdir "$WORK/wsl"
   tar -C "$WORK/wsl" --numeric-owner -xzf "$WORK/shoal.wsl"
   expect "WSL's configuration belongs to root" '0:0 644 0 644 ' stat --printf '%u %a ' "$WORK"/wsl/etc/wsl{,-distribution}.conf
-  # WSL's kernel lacks this module.
+  # WSL's kernel lacks the first module, and older ones also the second.
   echo 'install nft_fwd_netdev /bin/false' >"$WORK/wsl/usr/lib/modprobe.d/wsl.conf"
+  echo 'install nft_fib_inet /bin/false' >"$WORK/wsl/usr/lib/modprobe.d/old.conf"
   sed -i '/^docker:/s/$/ann/' "$WORK/wsl/etc/group"
   make_disk "$WORK/wsl" "$WORK/wsl.img" /mnt/c
   rm -r "$WORK/wsl" "$WORK/shoal.wsl"
   boot 172.29.80 "$WORK/wsl.sock" "$WORK/wsl.img"
   export DOCKER_HOST=unix://$WORK/wsl.sock
-  expect 'the .wsl file starts its engine unaided' '0:*' wait_for docker version
+  expect 'the engine is enabled' '0:enabled' as_root systemctl is-enabled shoald.service
+  expect 'an old kernel is explained' '1:*nft_fib_inet*wsl --update*' as_root shoal-machine start
+  as_root rm /usr/lib/modprobe.d/old.conf
+  expect 'the engine starts once it has the module' '0:*' wait_for docker version
 }
 
 wsl_stop() {
@@ -147,6 +152,7 @@ wsl_stop() {
 test_wsl() {
   wsl_boot
   deploy 'C:\my site'
+  expect "only WSL's own network is in its range" '0:1' as_root sh -c 'ip route | grep -c "^172\."'
   pause_and_step_clock
   wsl_stop
   power_off
