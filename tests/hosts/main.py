@@ -122,8 +122,9 @@ def main() -> int:
     scratch, logs = (Path(argument).resolve() for argument in sys.argv[1:3])
     logs.mkdir(parents=True, exist_ok=True)
     folder = Path(os.environ["SHOAL_CASES"])
-    parts = sys.argv[3:] or [*sorted(path.stem for path in folder.glob("*.sh") if not Case.read(path).only_named), *THREE_HOSTS]
-    cases = [Case.read(folder / f"{name}.sh") for name in parts if name not in THREE_HOSTS]
+    others = [*THREE_HOSTS, "desktop"]
+    parts = sys.argv[3:] or [*sorted(path.stem for path in folder.glob("*.sh") if not Case.read(path).only_named), *others]
+    cases = [Case.read(folder / f"{name}.sh") for name in parts if name not in others]
     cases.sort(key=lambda case: (case.own_boot, case.kernel))
     clusters = {name: run for name, run in THREE_HOSTS.items() if name in parts}
     failed: list[str] = []
@@ -136,6 +137,9 @@ def main() -> int:
         if suite == DEFAULT_SUITE:
             failed += [name for name, run in clusters.items() if not report(name, partial(run, files))]
         files.disk.unlink()
+    desktop = [HERE / "desktop/run", scratch / "shoal.deb", logs]
+    if "desktop" in parts and not report("desktop", lambda: subprocess.call(desktop) == 0):
+        failed.append("desktop")
     print(f"failed: {' '.join(failed)}" if failed else f"all {len(parts)} parts passed")
     return 1 if failed else 0
 

@@ -144,7 +144,9 @@ wsl_stop() {
   expect 'stop' '0:*' as_root shoal-machine stop
   expect 'the container had time to stop' '0:cleanly' cat "$HOME/my site/stopped"
   expect "the pipe's server is released" '0:' wait_for test -e "$WORK/released"
-  expect 'no firewall rules remain in the shared kernel' '0:' as_root nft list tables
+  expect "only the user's firewall table remains in the shared kernel" '0:table inet shoal-user' as_root nft list tables
+  # A terminated distribution loses its processes, mounts and /run, but not its links or the kernel's boot id.
+  as_root sh -c 'pkill -KILL -x shoal-shim; findmnt -rno TARGET | grep /shoal/ | sort -r | xargs -r umount -l && rm -r /run/shoal'
   expect 'start' '0:*' as_root shoal-machine start
   serves 'after a restart in the same kernel'
 }
