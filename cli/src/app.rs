@@ -137,7 +137,7 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
     let (host, context) = (text(matches, "host"), text(matches, "context"));
     let target = match path[..] {
         // These must work while the context in use is missing or damaged.
-        ["context" | "machine", _] if host.is_none() => target(matches, Some(Context::DEFAULT))?,
+        ["context" | "machine" | "rootless", _] if host.is_none() => target(matches, Some(Context::DEFAULT))?,
         _ => target(matches, context)?,
     };
     let mut client = Client::new(target)?.carrying(settings::headers());
@@ -146,7 +146,7 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         // `version` shows our half even where no daemon answers.
         None if matches!(
             path[..],
-            ["version" | "completion" | "man" | "help"] | ["context" | "machine", _]
+            ["version" | "completion" | "man" | "help"] | ["context" | "machine" | "rootless", _]
         ) => {}
         // These check the host first, and some work while the daemon is down.
         None if matches!(path[..], ["doctor"] | ["kubernetes", _]) => {}

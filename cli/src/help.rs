@@ -27,7 +27,7 @@ const TOPICS: [(&str, &str); 6] = [
     ),
     (
         "System",
-        "system machine info version context doctor events audit inspect completion help",
+        "system machine rootless info version context doctor events audit inspect completion help",
     ),
 ];
 

@@ -12,6 +12,8 @@ mod format;
 mod help;
 mod json;
 mod leaf;
+#[cfg(target_os = "linux")]
+mod login;
 mod parse;
 mod settings;
 mod terminal;

@@ -19,6 +19,7 @@ mod options;
 mod plugin;
 mod pretty;
 mod progress;
+mod rootless;
 mod secret;
 mod service;
 mod shared_args;
@@ -45,6 +46,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(context::leaves());
         all.extend(login::leaves());
         all.extend(machine::leaves());
+        all.extend(rootless::leaves());
         all.extend(network::leaves());
         all.extend(volume::leaves());
         all.extend(backup::leaves());
@@ -79,6 +81,7 @@ pub fn noun(name: &str) -> &'static str {
         "backup" => "Back up volumes and the cluster on a schedule, and restore them",
         "target" => "Manage the buckets and directories that hold backups",
         "machine" => "Run an engine in a virtual machine on this computer (experimental)",
+        "rootless" => "Run a daemon of your own, without root",
         "plugin" => "Manage plugins",
         "kubernetes" => "Run a local Kubernetes cluster",
         "checkpoint" => "Manage checkpoints",

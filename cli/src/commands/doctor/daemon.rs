@@ -1,6 +1,7 @@
 //! The local daemon's state and data root, from itself or else from its configuration.
 
 use crate::json::JsonExt;
+use crate::login::Login;
 use serde_json::Value as Json;
 use shoal_api_client::{Client, Error};
 use shoal_node_core_doctor::{Daemon, Observed, Running};
@@ -52,9 +53,13 @@ fn running(info: &Json) -> Running {
 }
 
 /// Reads the file that the systemd unit selects. Returns its data root too.
-pub fn configuration() -> (Observed<()>, Option<String>) {
-    for path in ["/etc/shoal/daemon.json", "/etc/docker/daemon.json"] {
-        let parsed = match std::fs::read_to_string(path) {
+pub fn configuration(rootless: Option<&Login>) -> (Observed<()>, Option<String>) {
+    let paths = match rootless {
+        Some(login) => vec![login.paths.config_file.to_string_lossy()],
+        None => vec!["/etc/shoal/daemon.json".into(), "/etc/docker/daemon.json".into()],
+    };
+    for path in paths {
+        let parsed = match std::fs::read_to_string(&*path) {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             Err(error) if error.kind() == ErrorKind::PermissionDenied => return (Observed::NeedsRoot, None),
             Ok(text) if text.trim().is_empty() => Ok(Json::Null),

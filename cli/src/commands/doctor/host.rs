@@ -2,18 +2,21 @@
 
 use super::daemon;
 use super::processes::{self, entries, is_root, read};
+use crate::login::Login;
 use shoal_api_client::Client;
-use shoal_node_core_doctor::{Daemon, Disk, Facts, Firewall, Kernel, Observed, Units};
+use shoal_node_core_doctor::{Daemon, Disk, Facts, Firewall, Kernel, Observed, Units, User, UserManager};
 use shoal_node_core_host::conditions::Space;
 use shoal_node_core_host::docker_paths;
 use shoal_node_kubernetes::Programs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
 const SHOW_UNITS: &str = "systemctl show docker.service docker.socket shoald.service shoald.socket \
                           -p Id,LoadState,ActiveState,UnitFileState,Result,RequiredBy,WantedBy,BoundBy";
+const SHOW_USER_UNITS: &str = "systemctl --user show shoald.service -p Id,Result";
 const SWITCH_MARKER: &str = "/etc/systemd/system/docker.service.d/zz-shoal.conf";
 
 pub async fn gather(client: &Client, socket: &Path, data_root: Option<&str>) -> Facts {
@@ -23,8 +26,15 @@ pub async fn gather(client: &Client, socket: &Path, data_root: Option<&str>) -> 
         now: crate::format::unix_now(),
         ..Facts::default()
     };
-    if Path::new("/run/systemd/system").exists() {
-        facts.units = output(SHOW_UNITS, Units).await;
+    let login = Login::current();
+    let rootless = login.as_ref().filter(|login| {
+        socket == login.paths.socket || socket.metadata().is_ok_and(|found| found.uid() == login.user.uid)
+    });
+    if let Some(login) = &login {
+        facts.user = Some(user(login, rootless.is_some()).await);
+    }
+    if has_systemd() {
+        facts.units = output(rootless.map_or(SHOW_UNITS, |_| SHOW_USER_UNITS), Units).await;
         facts.clock = output("timedatectl show", String::from).await;
     }
     facts.docker.pid = processes::find("dockerd");
@@ -37,9 +47,10 @@ pub async fn gather(client: &Client, socket: &Path, data_root: Option<&str>) -> 
         (facts.daemon, configured) = daemon::query(client).await;
     }
     if !matches!(facts.daemon, Daemon::Running(_)) {
-        (facts.config, configured) = daemon::configuration();
+        (facts.config, configured) = daemon::configuration(rootless);
     }
-    let data_root = Path::new(data_root.or(configured.as_deref()).unwrap_or("/var/lib/shoal"));
+    let default = rootless.map_or(Path::new("/var/lib/shoal"), |login| &login.paths.data_root);
+    let data_root = data_root.or(configured.as_deref()).map_or(default, Path::new);
     facts.disk = observed(disk(data_root));
     facts.docker.data = observed(dockers_data(data_root));
     facts.listeners = facts
@@ -48,6 +59,45 @@ pub async fn gather(client: &Client, socket: &Path, data_root: Option<&str>) -> 
         .filter_map(processes::listener)
         .collect();
     facts
+}
+
+pub async fn gather_for_rootless(login: &Login) -> Facts {
+    Facts {
+        kernel: kernel().await,
+        disk: observed(disk(&login.paths.data_root)),
+        user: Some(user(login, true).await),
+        ..Facts::default()
+    }
+}
+
+fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").exists()
+}
+
+async fn user(login: &Login, is_rootless: bool) -> User {
+    let (name, uid) = (&login.user.name, login.user.uid);
+    let mut manager = None;
+    if has_systemd() {
+        let timeout = output(
+            &format!("systemctl show user@{uid}.service --value -p TimeoutStopUSec"),
+            String::from,
+        )
+        .await;
+        let controllers =
+            format!("/sys/fs/cgroup/user.slice/user-{uid}.slice/user@{uid}.service/cgroup.controllers");
+        manager = Some(UserManager {
+            lingers: Path::new("/var/lib/systemd/linger").join(name).exists(),
+            controllers: std::fs::read_to_string(controllers).ok(),
+            stop_timeout: timeout.known().cloned().unwrap_or_default(),
+        });
+    }
+    User {
+        name: name.clone(),
+        is_rootless,
+        config_file: login.paths.config_file.display().to_string(),
+        problems: login.unmet_conditions(),
+        manager,
+    }
 }
 
 fn observed<T>(result: io::Result<T>) -> Observed<T> {

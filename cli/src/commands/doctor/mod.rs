@@ -3,7 +3,7 @@
 #[cfg(target_os = "linux")]
 mod daemon;
 #[cfg(target_os = "linux")]
-mod host;
+pub mod host;
 #[cfg(target_os = "linux")]
 mod processes;
 #[cfg(target_os = "linux")]

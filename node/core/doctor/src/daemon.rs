@@ -4,17 +4,17 @@ use crate::Status::{Error, Note, Skipped, Warning};
 use crate::firewall::FORWARD_FIX;
 use crate::{Daemon, Facts, Finding, Observed};
 
-const SEE_LOG: &str = "see `journalctl -u shoald`";
-
 pub(crate) fn check(facts: &Facts) -> Vec<Finding> {
+    let see_log = format!("see `{}`", log_command(facts));
     let has_failed = !matches!(facts.unit("shoald.service", "Result"), "" | "success");
     let mut found = match &facts.daemon {
         Daemon::Running(daemon) => daemon.warnings.iter().filter_map(|text| warning(facts, text)).collect(),
-        Daemon::Stopped if has_failed => vec![Error.finding("shoald.service has failed", SEE_LOG)],
+        Daemon::Stopped if has_failed => vec![Error.finding("shoald.service has failed", see_log)],
+        Daemon::Stopped if facts.rootless().is_some() => vec![Note.finding("your shoald is not running", "run `shoal rootless install`, or `shoald` itself")],
         Daemon::Stopped => vec![Note.finding("shoald is not running", "run `systemctl enable --now shoald.socket shoald.service`; on a host with Docker, `shoal-switch to-shoal`")],
         Daemon::Foreign => vec![Note.finding("another engine serves the socket", "name shoald's socket with -H, or switch as docs/start/migrating.md describes")],
         Daemon::Denied => vec![Skipped.finding("could not query the daemon: permission denied", "run `sudo shoal doctor`")],
-        Daemon::Failed(error) => vec![Error.finding(format!("could not query the daemon: {error}"), SEE_LOG)],
+        Daemon::Failed(error) => vec![Error.finding(format!("could not query the daemon: {error}"), see_log)],
     };
     found.extend(match &facts.config {
         Observed::Failed(error) => {
@@ -23,6 +23,12 @@ pub(crate) fn check(facts: &Facts) -> Vec<Finding> {
         config => config.skipped("daemon.json"),
     });
     found
+}
+
+fn log_command(facts: &Facts) -> &'static str {
+    facts
+        .rootless()
+        .map_or("journalctl -u shoald", |_| "journalctl --user -u shoald")
 }
 
 /// None if another check covers it.
@@ -41,7 +47,7 @@ fn warning(facts: &Facts, text: &str) -> Option<Finding> {
     } else if text.contains("forwarding is disabled") {
         "set net.ipv4.ip_forward = 1 in /etc/sysctl.d, and run `sysctl --system`"
     } else {
-        "see `shoal status` and `journalctl -u shoald`"
+        &format!("see `shoal status` and `{}`", log_command(facts))
     };
     Some(Warning.finding(text, fix))
 }

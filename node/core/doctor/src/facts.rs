@@ -2,6 +2,7 @@
 
 use crate::{Finding, Status};
 use shoal_node_core_host::conditions::Space;
+use shoal_node_core_rootless::Problem;
 
 #[derive(Debug, Default)]
 pub enum Observed<T> {
@@ -47,6 +48,27 @@ pub struct Facts {
     /// `timedatectl show`.
     pub clock: Observed<String>,
     pub disk: Observed<Disk>,
+    /// `None` for root.
+    pub user: Option<User>,
+}
+
+#[derive(Debug, Default)]
+pub struct User {
+    pub name: String,
+    /// The examined daemon is this user's, and so are the units, the configuration and the data root.
+    pub is_rootless: bool,
+    pub config_file: String,
+    pub problems: Vec<Problem>,
+    pub manager: Option<UserManager>,
+}
+
+/// systemd's `user@.service`.
+#[derive(Debug)]
+pub struct UserManager {
+    pub lingers: bool,
+    /// Its `cgroup.controllers`, on cgroup v2.
+    pub controllers: Option<String>,
+    pub stop_timeout: String,
 }
 
 #[derive(Debug, Default)]
@@ -143,6 +165,10 @@ pub struct Disk {
 }
 
 impl Facts {
+    pub(crate) fn rootless(&self) -> Option<&User> {
+        self.user.as_ref().filter(|user| user.is_rootless)
+    }
+
     pub(crate) fn running(&self) -> Option<&Running> {
         match &self.daemon {
             Daemon::Running(running) => Some(running),

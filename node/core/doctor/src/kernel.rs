@@ -4,6 +4,8 @@ use crate::Status::{self, Error, Skipped, Warning};
 use crate::{Facts, Finding, Kernel};
 
 const VERSION_MIN: (u32, u32) = (5, 10);
+/// The first with overlayfs in user namespaces.
+const ROOTLESS_VERSION_MIN: (u32, u32) = (5, 11);
 
 /// A module's name, and its option without `CONFIG_`.
 type Module = (&'static str, &'static str);
@@ -22,13 +24,16 @@ const MODULES: [(&str, Status, &[Module]); 3] = [
 ];
 
 pub(crate) fn version(facts: &Facts) -> Vec<Finding> {
-    let (release, (major, minor)) = (&facts.kernel.release, VERSION_MIN);
+    let (release, (major, minor)) = (
+        &facts.kernel.release,
+        facts.rootless().map_or(VERSION_MIN, |_| ROOTLESS_VERSION_MIN),
+    );
     let mut numbers = release
         .split(|c: char| !c.is_ascii_digit())
         .map_while(|number| number.parse::<u32>().ok());
     let fix = format!("boot Linux {major}.{minor} or later");
     match numbers.next().zip(numbers.next()) {
-        Some(version) if version >= VERSION_MIN => Vec::new(),
+        Some(version) if version >= (major, minor) => Vec::new(),
         Some(_) => vec![Error.finding(format!("Linux {release} is too old"), fix)],
         None => vec![Skipped.finding(format!("could not read the version in {release:?}"), fix)],
     }

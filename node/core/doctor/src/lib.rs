@@ -9,16 +9,19 @@ mod finding;
 mod firewall;
 mod kernel;
 mod resources;
+mod rootless;
 #[cfg(test)]
 mod tests;
 
-pub use facts::{Daemon, Disk, Docker, Facts, Firewall, Kernel, Listener, Observed, Running, Units};
+pub use facts::{
+    Daemon, Disk, Docker, Facts, Firewall, Kernel, Listener, Observed, Running, Units, User, UserManager,
+};
 pub use finding::{Finding, Status};
 
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// A name, the check, and the text for a check that finds nothing.
-const CHECKS: [(&str, Check, &str); 9] = [
+const CHECKS: [(&str, Check, &str); 10] = [
     ("kernel", kernel::version, "the version is supported"),
     ("modules", kernel::modules, "all required modules are available"),
     (
@@ -47,13 +50,21 @@ const CHECKS: [(&str, Check, &str); 9] = [
         resources::disk,
         "the data root's file system has enough space",
     ),
+    (
+        "rootless",
+        rootless::check,
+        "this user can run a daemon without root",
+    ),
     ("daemon", daemon::check, "running"),
 ];
 
-/// At least one finding for each check.
+/// At least one finding for each check that applies.
 pub fn examine(facts: &Facts) -> Vec<Finding> {
     let mut all = Vec::new();
     for (name, check, passed) in CHECKS {
+        if (name == "rootless" && facts.user.is_none()) || (name == "docker" && facts.rootless().is_some()) {
+            continue;
+        }
         let mut found = check(facts);
         if found.is_empty() {
             found.push(Status::Ok.finding(passed, ""));
@@ -64,4 +75,15 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
         }));
     }
     all
+}
+
+/// The checks of `shoal rootless install`, which need only the facts `kernel`, `disk` and `user`.
+pub fn examine_for_rootless(facts: &Facts) -> Vec<Finding> {
+    [
+        kernel::version(facts),
+        kernel::modules(facts),
+        rootless::check(facts),
+        resources::disk(facts),
+    ]
+    .concat()
 }

@@ -69,7 +69,10 @@ pub(crate) fn disk(facts: &Facts) -> Vec<Finding> {
         return Vec::from_iter(facts.disk.skipped("the data root"));
     };
     let path = &space.path;
-    let elsewhere = "set data-root in /etc/shoal/daemon.json to a directory on ext4, xfs or btrfs";
+    let config = facts
+        .rootless()
+        .map_or("/etc/shoal/daemon.json", |user| &user.config_file);
+    let elsewhere: &str = &format!("set data-root in {config} to a directory on ext4, xfs or btrfs");
     let mut found = Vec::new();
     if let Some((_, name)) = UNUSABLE.iter().find(|(known, _)| known == magic) {
         found.push(Error.finding(

@@ -129,3 +129,37 @@ fn each_fault_is_found_with_a_fix() {
         assert!(found.contains(expected), "{expected}: {found}");
     }
 }
+
+#[test]
+fn a_user_is_warned_only_about_a_daemon_of_their_own() {
+    fn user(is_rootless: bool) -> Option<User> {
+        Some(User {
+            name: "ann".into(),
+            is_rootless,
+            problems: vec![shoal_node_core_rootless::Problem {
+                cause: "no pasta".into(),
+                fix: "install it".into(),
+            }],
+            manager: Some(UserManager {
+                lingers: false,
+                controllers: Some("memory pids\n".into()),
+                stop_timeout: "5s\n".into(),
+            }),
+            ..User::default()
+        })
+    }
+    assert_eq!(
+        findings(|f| f.user = user(false)),
+        "Note for `shoal rootless install`: no pasta"
+    );
+    let found = findings(|f| (f.user, f.daemon) = (user(true), Daemon::Stopped));
+    for text in [
+        "Error no pasta",
+        "too old",
+        "last logout",
+        "you: cpu\n",
+        "after 5 s",
+    ] {
+        assert!(found.contains(text), "no {text:?} in {found}");
+    }
+}

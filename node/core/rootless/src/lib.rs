@@ -9,6 +9,7 @@ pub mod ids;
 mod paths;
 #[cfg(test)]
 mod tests;
+pub mod units;
 
 pub use conditions::{Problem, check, user_namespace_refused};
 pub use host::{Host, User};

@@ -17,6 +17,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-provision",
             "cli-provision",
             "node-core-host",
+            "node-core-rootless",
             "node-kubernetes",
             "node-core-plugin",
             "node-core-schedule",
@@ -491,7 +492,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     ("node-core-provision", &["api-types", "node-core-doctor"]),
-    ("node-core-doctor", &["node-core-host"]),
+    ("node-core-doctor", &["node-core-host", "node-core-rootless"]),
     ("node-core-kubernetes", &[]),
     ("node-core-machine", &[]),
     (
