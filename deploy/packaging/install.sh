@@ -8,6 +8,7 @@
 set -eu
 # free_to_start
 # docker_stand_in
+# userns_profile
 
 prefix=/usr/local
 units=/etc/systemd/system
@@ -43,6 +44,7 @@ add() {
   if [ $first = no ]; then grep -vxFf "$own/files.new" "$own/files" | xargs -r rm -f; fi
   mv -f "$own/files.new" "$own/files"
   add_stand_in "$prefix"
+  add_userns_profile "$prefix"
   groupadd --force --system docker
 
   if ! with_systemd; then
@@ -68,6 +70,7 @@ remove() {
     systemctl stop shoal-shutdown.service
   fi
   remove_stand_in "$prefix"
+  remove_userns_profile "$prefix"
   report_switch
   xargs rm -f <"$own/files"
   rm -rf "$own" "$prefix/share/doc/shoal"

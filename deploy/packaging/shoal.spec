@@ -13,6 +13,7 @@ License: Apache-2.0
 Requires(post): /usr/sbin/groupadd
 Recommends: ca-certificates
 Recommends: restic
+Recommends: passt
 Recommends: (container-selinux if selinux-policy)
 Conflicts: podman-docker
 

@@ -77,8 +77,11 @@ async fn check(own: &Installation, contexts: &Contexts) -> Result<()> {
 /// Returns whether a unit has changed.
 fn write_units(own: &Installation) -> Result<bool> {
     let (folder, search_path) = (own.unit_folder(), settings::env("PATH").unwrap_or_default());
+    // Ubuntu's AppArmor lets only this script use user namespaces.
+    let launcher = Some(own.shoald.with_file_name("shoald-rootless")).filter(|path| path.exists());
+    let program = launcher.as_ref().unwrap_or(&own.shoald);
     let mut has_changed = false;
-    for (name, text) in units::render(&own.shoald, &own.login.directories, &search_path) {
+    for (name, text) in units::render(program, &own.login.directories, &search_path) {
         if own.read_unit(name)?.as_ref() != Some(&text) {
             let path = folder.join(name);
             file::create_private_directory(&folder)

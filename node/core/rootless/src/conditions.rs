@@ -111,7 +111,8 @@ pub fn user_namespace_refused(program: &Path, host: &dyn Host) -> Problem {
         "1" => problem(
             "AppArmor restricts user namespaces",
             format!(
-                "write `abi <abi/4.0>, profile shoald {} flags=(unconfined) {{ userns, }}` to /etc/apparmor.d/shoald, \
+                "run the package's `shoald-rootless` instead. Without the package, and if root does not run this program, \
+                 write `abi <abi/4.0>, profile shoald {} flags=(unconfined) {{ userns, }}` to /etc/apparmor.d/shoald, \
                  and run `sudo systemctl reload apparmor`",
                 program.display()
             ),
