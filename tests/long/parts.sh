@@ -388,6 +388,12 @@ part_release() {
 # Runs the side-by-side benchmark, and writes its results to tests/perf/record.
 part_perf() { tests/perf/side-by-side; }
 
+# Measures starts and published ports without root, beside rootless Podman.
+part_rootless-perf() {
+  use_release_build
+  tests/perf/rootless "$SHOAL_TEST_BIN"
+}
+
 # Links the client for macOS, and runs the one for Windows under wine, over TLS and through the named pipe.
 part_client() {
   tests/client/cross macos
