@@ -92,7 +92,7 @@ down_rootless() {
   while read -r dir; do
     while [ -d "$dir" ]; do
       [ $SECONDS -lt $end ] || die "could not end the processes in $dir"
-      find "$dir" -name cgroup.procs -exec grep -hvx 0 {} + 2>/dev/null | xargs -r kill -9 2>/dev/null || true
+      find "$dir" -name cgroup.procs -exec cat {} + 2>/dev/null | grep -vx 0 | xargs -r kill -9 2>/dev/null || true
       find "$dir" -depth -type d -delete 2>/dev/null || sleep 0.1
     done
   done <"$state/cgroups"

@@ -126,3 +126,20 @@ fn mutated_files_cause_no_panic() {
         assert!(ids::keeps_owners(&ids::parse(text), &ids::parse(text)));
     });
 }
+
+#[test]
+fn units_quote_paths_and_record_the_directories() {
+    use crate::units::{other_directory, render};
+    let mut directories = crate::UserDirectories {
+        config: "/h/.config".into(),
+        data: "/h/100% \"mine\"".into(),
+        runtime: "/run/user/7".into(),
+    };
+    let [(_, daemon), (_, shutdown)] = render("/h/a $b/shoald".as_ref(), &directories, ".:/bin:");
+    assert!(daemon.contains("ExecStart=\"/h/a $b/shoald\"\n") && daemon.contains("\"PATH=/bin\""));
+    assert!(shutdown.contains("' \"/h/a $$b/shoald\"\n"));
+    assert_eq!(other_directory(&daemon, &directories), None);
+    directories.data = "/other".into();
+    let installed = r#""XDG_DATA_HOME=/h/100%% \"mine\"""#;
+    assert_eq!(other_directory(&daemon, &directories), Some(installed));
+}
