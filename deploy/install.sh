@@ -128,7 +128,7 @@ install_programs() {
   else
     fetch "$archive" archive
     unpack shoald
-    rm -f "$staged/bin/shoal-switch"
+    rm -f "$staged/bin/shoal-switch" "$staged/bin/shoald-rootless"
   fi
   # A rename leaves running programs intact.
   (cd "$staged" && find bin share -type f) | while read -r path; do
