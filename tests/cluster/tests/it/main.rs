@@ -65,6 +65,7 @@ mod removed;
 mod replica_move;
 mod resume;
 mod roles;
+mod rootless_daemon;
 mod rootless_nodes;
 mod run_options;
 mod same_port;

@@ -18,13 +18,13 @@ fn rootless_host(world: &mut World) -> Host {
     host
 }
 
-/// Starts the daemon, and an idle container named `c`.
+/// Starts the daemon, and an idle container named `app`.
 fn start_with_container(host: &mut Host, options: &str) {
     host.start();
     ok(host, &format!("import {} {IMAGE}", busybox_tar().display()));
     ok(
         host,
-        &format!("run -d --name c --stop-signal KILL {options} {IMAGE} sleep 1000"),
+        &format!("run -d --name app --stop-signal KILL {options} {IMAGE} sleep 1000"),
     );
 }
 

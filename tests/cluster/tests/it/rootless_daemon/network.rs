@@ -14,7 +14,7 @@ fn ports_are_published_as_with_root() {
         host.address
     );
     start_with_container(&mut host, &ports);
-    let pid = pid_of(&host, "c");
+    let pid = pid_of(&host, "app");
     let server = in_network_of(&pid, || TcpListener::bind("0.0.0.0:80").unwrap());
     let local = |port| SocketAddr::from(([127, 0, 0, 1], port));
     connection(&host, local(8081), &server);
@@ -63,7 +63,7 @@ fn ports_are_published_as_with_root() {
             error,
         );
     }
-    ok(&host, "restart c");
+    ok(&host, "restart app");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn containers_reach_the_hosts_address_but_not_its_loopback() {
     world.set_link(&host, true);
     ok(
         &host,
-        &format!("run -d --name h --network host {IMAGE} sleep 1000"),
+        &format!("run -d --name shared --network host {IMAGE} sleep 1000"),
     );
     let hosts = ok(
         &host,
@@ -86,7 +86,7 @@ fn containers_reach_the_hosts_address_but_not_its_loopback() {
     let _servers =
         host.within(|| ["0.0.0.0:9000", "127.0.0.1:9001"].map(|at| TcpListener::bind(at).unwrap()));
     let own = address(&host, 9000);
-    for name in ["c", "h"] {
+    for name in ["app", "shared"] {
         in_network_of(&pid_of(&host, name), || {
             eventually("the host's address is reached", LIMIT, || connect(own));
             for ip in [

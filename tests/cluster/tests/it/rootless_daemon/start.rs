@@ -68,7 +68,7 @@ fn containers_and_ports_outlive_the_daemon_the_holder_and_pasta() {
         &host,
         &format!("run -d --name brief -p 8081:80 {IMAGE} sleep 1000"),
     );
-    let (pid, brief, port) = (pid_of(&host, "c"), pid_of(&host, "brief"), address(&host, 8080));
+    let (pid, brief, port) = (pid_of(&host, "app"), pid_of(&host, "brief"), address(&host, 8080));
     let server = in_network_of(&pid, || TcpListener::bind("0.0.0.0:80").unwrap());
     let _outside = client.within(|| TcpListener::bind("0.0.0.0:9000").unwrap());
     let works = || {
@@ -101,18 +101,18 @@ fn containers_and_ports_outlive_the_daemon_the_holder_and_pasta() {
     kill_named(&host, "shoal-holder");
     host.start();
     works();
-    assert_eq!(pid_of(&host, "c"), pid);
-    ok(&host, "exec c true");
+    assert_eq!(pid_of(&host, "app"), pid);
+    ok(&host, "exec app true");
 
     host.kill();
     kill_named(&host, "shoal-holder");
     kill_named(&host, "shoal-shim");
     host.start();
     eventually("the container restarts", LIMIT, || {
-        (!["0", &pid].contains(&&*pid_of(&host, "c"))).then_some(())
+        (!["0", &pid].contains(&&*pid_of(&host, "app"))).then_some(())
     });
     assert!(!host.processes().contains(&pid.parse().unwrap()));
-    ok(&host, "rm -f c");
+    ok(&host, "rm -f app");
     eventually("the shim exits", LIMIT, || {
         processes_named(&host, "shoal-shim").is_empty().then_some(())
     });
