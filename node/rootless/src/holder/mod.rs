@@ -6,6 +6,7 @@ mod connect;
 mod pasta;
 mod tcp;
 mod udp;
+mod vxlan;
 
 use crate::processes::HOLDER;
 use crate::protocol::{self, PastaStatus, Reply, Request, VERSION};

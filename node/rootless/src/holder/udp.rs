@@ -68,6 +68,9 @@ pub async fn serve(port: Arc<Port>) {
                     && let Some(flow) = flow_of(&mut flows, &port, client)
                 {
                     *flow.used.lock() = Instant::now();
+                    if port.forward().owner == Owner::DataPath {
+                        super::vxlan::complete_checksum(&mut buffer[..length]);
+                    }
                     let _ = rustix::net::send(&flow.socket, &buffer[..length], SendFlags::empty());
                 }
                 Ok(())

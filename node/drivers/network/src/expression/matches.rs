@@ -164,6 +164,20 @@ impl Expressions {
         self.payload(BASE_LINK, 6, 6, REGISTER).compare(NOT_EQUAL, &mac)
     }
 
+    pub fn receiver_is_not(self, mac: [u8; 6]) -> Self {
+        self.payload(BASE_LINK, 0, 6, REGISTER).compare(NOT_EQUAL, &mac)
+    }
+
+    /// An IPv6 neighbour solicitation, in a table of the family `netdev`.
+    pub fn solicits_neighbour(self) -> Self {
+        const SOLICITATION: u8 = 135;
+        self.payload(BASE_LINK, 12, 2, REGISTER)
+            .compare(EQUAL, &(libc::ETH_P_IPV6 as u16).to_be_bytes())
+            .protocol(libc::IPPROTO_ICMPV6 as u8)
+            .payload(BASE_TRANSPORT, 0, 1, REGISTER)
+            .compare(EQUAL, &[SOLICITATION])
+    }
+
     pub fn arp_from(self, address: std::net::Ipv4Addr) -> Self {
         const ARP: u16 = 0x0806;
         const SENDER_ADDRESS: u32 = 14;

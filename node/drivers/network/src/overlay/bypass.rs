@@ -220,7 +220,13 @@ fn to_host_only(port: &Port, index: u32, host: Mac) -> Chain {
         IpAddr::V4(own) => Some(new().arp_from(*own).verdict(Verdict::Accept)),
         IpAddr::V6(_) => None,
     }));
-    rules.push(new().readdress_frame(host));
+    if shoal_node_os::netns::is_detached() {
+        // Recent kernels let no user namespace rewrite packets. Replies are addressed to the host anyway.
+        rules.push(new().solicits_neighbour().verdict(Verdict::Accept));
+        rules.push(new().receiver_is_not(host).verdict(Verdict::Drop));
+    } else {
+        rules.push(new().readdress_frame(host));
+    }
     chain(
         &port.host_link,
         index,
