@@ -93,10 +93,9 @@ impl Node {
         let run = RunDir::lock(exec_root)?;
         if namespaces::join(&run)? {
             stop_containers()?;
-            processes::named(processes::HOLDER, namespaces::mount_inode()?)
-                .for_each(processes::Process::kill);
         }
         if let Ok(netns) = run.netns_link().read_link() {
+            processes::kill_holder(&netns);
             processes::kill_pasta(&netns);
         }
         Ok(())

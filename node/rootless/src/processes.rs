@@ -25,7 +25,7 @@ pub struct Process {
 
 impl Process {
     /// Returns when the process has exited. One of another user is left alone.
-    pub fn kill(self) {
+    fn kill(self) {
         if pidfd_send_signal(&self.pidfd, Signal::KILL).is_ok() {
             let _ = rustix::io::retry_on_intr(|| {
                 poll(
@@ -67,6 +67,14 @@ pub fn named(name: &str, namespace: u64) -> impl Iterator<Item = Process> {
             .is_ok_and(|found| found.ino() == namespace)
             && process.has_arguments(|arguments| arguments.first() == Some(&name.as_bytes()))
     })
+}
+
+/// By its arguments, which also finds the holder of an exec root that was deleted.
+pub fn kill_holder(netns: &Path) {
+    let wanted = [HOLDER.as_bytes(), netns.as_os_str().as_encoded_bytes()];
+    all()
+        .filter(|process| process.has_arguments(|arguments| arguments.starts_with(&wanted)))
+        .for_each(Process::kill);
 }
 
 /// pasta moves to namespaces of its own, so it is known by its arguments.

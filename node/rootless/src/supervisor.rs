@@ -2,7 +2,7 @@
 
 use crate::namespaces;
 use crate::ports::Ports;
-use crate::processes::{self, HOLDER, Process, SHIM};
+use crate::processes::{self, HOLDER, SHIM};
 use crate::run_dir::RunDir;
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
@@ -175,7 +175,7 @@ impl Supervisor {
     }
 
     fn kill_holder(&self, state: &mut State) {
-        processes::named(HOLDER, self.mount_namespace).for_each(Process::kill);
+        processes::kill_holder(&self.netns);
         if let Some(mut child) = state.child.take() {
             let _ = child.kill().and_then(|()| child.wait());
         }
