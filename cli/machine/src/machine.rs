@@ -144,7 +144,9 @@ pub(crate) async fn engine_version(endpoint: &str) -> Result<String> {
     let request = async {
         let mut client = Client::new(endpoint.parse()?)?;
         client.negotiate().await?;
-        anyhow::Ok(client.get::<Version>("/version").await?.version)
+        // The field `Version` has that of the compatible Docker.
+        let platform = client.get::<Version>("/version").await?.platform;
+        anyhow::Ok(platform.name.trim_start_matches("Shoal ").to_owned())
     };
     let response = tokio::time::timeout(ENGINE_TIMEOUT, request)
         .await

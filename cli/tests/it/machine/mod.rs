@@ -26,7 +26,7 @@ impl Laptop {
                     .map_while(Result::ok)
                     .find(String::is_empty);
                 let _ = stream.write_all(
-                    b"HTTP/1.1 200 OK\r\nApi-Version: 1.47\r\nConnection: close\r\n\r\n{\"Version\":\"1.0\"}",
+                    b"HTTP/1.1 200 OK\r\nApi-Version: 1.47\r\nConnection: close\r\n\r\n{\"Platform\":{\"Name\":\"Shoal 1.0\"}}",
                 );
             }
         });
