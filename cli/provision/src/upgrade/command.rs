@@ -60,6 +60,10 @@ pub async fn run(options: &Options<'_>) -> Result<u8> {
     let lengthen = !planned.is_empty() && nodes.iter().any(claim::needs_long_grace);
     let (mut waiting, mut backup) = (Vec::new(), None);
     if !planned.is_empty() {
+        ensure!(
+            survey.reaches_manager,
+            "the backup needs a manager\nfix: name a manager too, or select one with --context"
+        );
         print_plan(cluster, &swarm, &nodes, &planned, lengthen).await?;
         if options.dry_run {
             return Ok(0);

@@ -35,6 +35,15 @@ pub struct Rollout<'a> {
 
 impl<'a> Rollout<'a> {
     pub async fn run(&mut self) -> Result<()> {
+        let result = self.upgrade_all().await;
+        // A daemon that has crashed since is also the likely cause of any other failure.
+        if self.current.is_none() {
+            self.check_upgraded(usize::MAX).await?;
+        }
+        result
+    }
+
+    async fn upgrade_all(&mut self) -> Result<()> {
         while !self.waiting.is_empty() {
             let index = self.choose().await?;
             let (member, build) = self.waiting[index].clone();
@@ -47,7 +56,7 @@ impl<'a> Rollout<'a> {
             self.upgrade(member, &build).await?;
             self.waiting.remove(index);
         }
-        self.check_upgraded(usize::MAX).await
+        Ok(())
     }
 
     /// After an interruption: a short grace period would evict the tasks of a node that is still restarting.

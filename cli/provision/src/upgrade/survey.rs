@@ -14,6 +14,8 @@ use shoal_node_core_provision::{Destination, SSH_LABEL};
 pub struct Survey<'a> {
     pub members: Vec<Member<'a>>,
     pub cluster: Cluster<'a>,
+    /// Whether a manager, or the context, is among the cluster's endpoints.
+    pub reaches_manager: bool,
 }
 
 pub async fn destinations(options: &Options<'_>) -> Result<Vec<Destination>> {
@@ -96,6 +98,7 @@ impl<'a> Survey<'a> {
         }
         Ok(Survey {
             members,
+            reaches_manager: managers > 0 || matches!(endpoints.last(), Some(Endpoint::Context(_))),
             cluster: Cluster::new(endpoints),
         })
     }
