@@ -29,7 +29,7 @@ form_cluster() {
   succeeds "a web service" "${create[@]}" --name web --replicas 3 --publish 8080:80 busybox httpd -f -h /www
   succeeds "a service with a volume" "${create[@]}" --name db --mount src=db,dst=/data busybox sleep 100000
   await "the services run" converged
-  settings 1 >settings
+  settings 1 >original
 }
 
 load() {
@@ -52,7 +52,7 @@ upgrade_under_load() {
   is "containers before" 7 "$(wc -l <<<"$before")"
   is "no container restarted" "$before" "$(containers)"
   is "all $(wc -l <requests) requests were served" served "$(sort -u requests)"
-  is "the heartbeat period is restored" "$(cat settings)" "$(settings 1)"
+  is "the heartbeat period is restored" "$(cat original)" "$(settings 1)"
   is "the backup and its key are private" "600 600" "$(stat -c %a .shoal/backups/*/* | xargs)"
   has "a second run has no work" "Nothing to upgrade" "$(upgrade release)"
 }
@@ -83,7 +83,7 @@ stop_at_a_broken_package() {
   for n in 1 2 3; do [[ $(ssh "root@node$n" dpkg-query -W shoal) == *9.0.0 ]] || intact+=("$n"); done
   is "untouched nodes" 2 ${#intact[@]} || return
   succeeds "the cluster accepts a change" shoal_on "${intact[0]}" node update --label-add quorum=yes node1
-  is "the cluster's settings are restored" "$(cat settings)" "$(settings "${intact[0]}")"
+  is "the cluster's settings are restored" "$(cat original)" "$(settings "${intact[0]}")"
 }
 
 repair() {
