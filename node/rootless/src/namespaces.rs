@@ -2,7 +2,7 @@
 
 use crate::login::ThisHost;
 use crate::processes::{self, HOLDER, Idle, SHIM};
-use crate::run_dir::RunDir;
+use crate::run_dir::{RunDir, create_private, name_for};
 use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, setns, unshare};
 use rustix::mount::{MountPropagationFlags, mount_bind, mount_change};
@@ -12,7 +12,7 @@ use shoal_node_os::file;
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Joins the namespaces of an earlier daemon, through its holder or else any shim. False if none of them runs.
@@ -87,6 +87,16 @@ fn map(program: &str, pid: u32, extents: &[Extent]) -> Result<()> {
         String::from_utf8_lossy(&output.stderr).trim()
     );
     Ok(())
+}
+
+/// Debian's AppArmor profile lets pasta open namespaces only in this directory. The name also identifies the node's holder and
+/// pasta, so it includes the host's network: the paths of a nested host may be the same.
+pub fn network_file(runtime: &Path, exec_root: &Path) -> Result<PathBuf> {
+    let (name, host) = (
+        name_for(&exec_root.canonicalize()?),
+        fs::metadata("/proc/self/ns/net")?.ino(),
+    );
+    Ok(create_private(&runtime.join("netns"))?.join(format!("{name}-{host}")))
 }
 
 /// Creates the engine's network namespace on the file `netns`, and saves what [`join`] needs.

@@ -51,9 +51,8 @@ impl Node {
                 let list: Vec<_> = problems.iter().map(ToString::to_string).collect();
                 bail!("cannot run without root:\n  {}", list.join("\n  "));
             };
-            // Debian's AppArmor profile lets pasta open namespaces in this directory only.
-            let netns =
-                create_private(&runtime.join("netns"))?.join(name_for(&options.exec_root.canonicalize()?));
+            let netns = namespaces::network_file(runtime, options.exec_root)?;
+            processes::kill_lost_shims(&netns);
             let mount: Box<dyn FnOnce() -> std::io::Result<()>> = match delegation {
                 Delegation::V1(trees) => Box::new(move || cgroups::mount_v1(&trees)),
                 Delegation::V2(dir) => Box::new(move || cgroups::mount_v2(&dir)),

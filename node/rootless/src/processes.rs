@@ -69,12 +69,23 @@ pub fn named(name: &str, namespace: u64) -> impl Iterator<Item = Process> {
     })
 }
 
-/// By its arguments, which also finds the holder of an exec root that was deleted.
-pub fn kill_holder(netns: &Path) {
+fn holders(netns: &Path) -> impl Iterator<Item = Process> {
     let wanted = [HOLDER.as_bytes(), netns.as_os_str().as_encoded_bytes()];
-    all()
-        .filter(|process| process.has_arguments(|arguments| arguments.starts_with(&wanted)))
-        .for_each(Process::kill);
+    all().filter(move |process| process.has_arguments(|arguments| arguments.starts_with(&wanted)))
+}
+
+pub fn kill_holder(netns: &Path) {
+    holders(netns).for_each(Process::kill);
+}
+
+/// Kills the shims beside a holder whose exec root was deleted, as by a logout. No daemon can reach them again.
+pub fn kill_lost_shims(netns: &Path) {
+    for namespace in holders(netns).filter_map(|holder| holder.dir.join("ns/mnt").metadata().ok()) {
+        for shim in named(SHIM, namespace.ino()) {
+            tracing::warn!(shim = %shim.dir.display(), "killing a container whose runtime directory was deleted; `loginctl enable-linger` prevents that");
+            shim.kill();
+        }
+    }
 }
 
 /// pasta moves to namespaces of its own, so it is known by its arguments.

@@ -105,8 +105,8 @@ fn containers_and_ports_outlive_the_daemon_the_holder_and_pasta() {
     ok(&host, "exec app true");
 
     host.kill();
-    kill_named(&host, "shoal-holder");
-    kill_named(&host, "shoal-shim");
+    // As a logout does.
+    fs::remove_dir_all(host.dir().join("run")).unwrap();
     host.start();
     eventually("the container restarts", LIMIT, || {
         (!["0", &pid].contains(&&*pid_of(&host, "app"))).then_some(())

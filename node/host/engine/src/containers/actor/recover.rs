@@ -18,6 +18,12 @@ impl Actor {
         }
     }
 
+    async fn found_lost(&mut self) {
+        let groups = &self.services.groups;
+        groups.clear(&self.record.host.resources.cgroup_parent, &self.record.id);
+        self.found_nothing().await;
+    }
+
     async fn found_nothing(&mut self) {
         if self.run.state.phase.is_live() {
             interruption::mark(&self.record, &self.dir);
@@ -62,11 +68,9 @@ impl Actor {
                 let _ = self.step(Input::FoundRunning { pid, at }).await;
             }
             Ok(Found::Exited(exit)) if live => self.exited(exit).await,
-            Ok(Found::Lost(_)) => {
-                let groups = &self.services.groups;
-                groups.clear(&self.record.host.resources.cgroup_parent, &self.record.id);
-                self.found_nothing().await;
-            }
+            Ok(Found::Lost(_)) => self.found_lost().await,
+            // A logout deletes a user's exec root, even under running containers.
+            Ok(Found::Nothing) if live && shoal_node_os::netns::is_detached() => self.found_lost().await,
             Ok(Found::Exited(_) | Found::Nothing) => self.found_nothing().await,
             Err(error) => {
                 tracing::error!(id = %self.record.id, %error, "could not determine a container's state at daemon startup");
