@@ -70,6 +70,7 @@ for source in / /usr /etc/shadow /home /root /var/lib/shoal /srv/se/etc etc; do
 done
 succeeds "a volume that binds /etc" docker run --rm -v etc:/x busybox true
 is "leaves its labels" etc_t:s0 "$(file_label /etc)"
+no_denials "options and refusals"
 MOUNT_OPTIONS=context=system_u:object_r:$shared filesystem ext4 /srv/se/fixed
 denials >/dev/null
 succeeds "a file system with one label" docker run --rm -v /srv/se/fixed:/x:Z busybox touch /x/new

@@ -300,6 +300,10 @@ impl PreparedMount {
                     "tmpfs" | "devpts" => make(&fs, &source, &options.labelled(&options.data), set)?,
                     _ => make(&fs, &source, &options.data, set)?,
                 };
+                // It was made with its IPC namespace, and takes no `context` later.
+                if let ("mqueue", Some(label)) = (fs.as_str(), &options.label) {
+                    shoal_node_os::selinux::set_label(&new, label)?;
+                }
                 if options.copy_up {
                     // The image's files are read before the new mount hides them.
                     copy_up::copy(root, &destination, new.as_fd())?;

@@ -76,7 +76,8 @@ impl Selinux {
         predecessor: Option<&Record>,
     ) -> Result<Option<Labels>> {
         let options = Options::parse(&record.host.security_opt).map_err(invalid)?;
-        if options.context.disable {
+        // The host's message queues must keep their label.
+        if options.context.disable || record.host.ipc_mode == "host" {
             return Ok(None);
         }
         let host = &record.host;
