@@ -58,7 +58,7 @@ def compare(engines: list[Engine], figure: str, unit: str, measure: Callable[[En
     """Prints a row, and returns whether the first engine meets its goal against the best of the others."""
     rounds = [[measure(engine) for engine in engines] for _ in range(SAMPLES + 1)][1:]
     ours, *others = (statistics.median(samples) for samples in zip(*rounds, strict=True))
-    ratio = ours / (min(others) if unit == "ms" else max(others))
+    ratio: float = ours / (min(others) if unit == "ms" else max(others))
     is_met = ratio <= START_RATIO_MAX if unit == "ms" else ratio >= THROUGHPUT_RATIO_MIN
     cells = " | ".join(f"{value:.1f} {unit}" for value in (ours, *others))
     print(f"| {figure} | {cells} | {ratio:.2f}{'' if is_met else ' (misses the goal)'} |", flush=True)
