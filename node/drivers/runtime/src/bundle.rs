@@ -30,8 +30,7 @@ pub unsafe fn prepare(bundle: &Path, rootfs: &Rootfs, spec: &mut Spec) -> Result
     // SAFETY: the caller's promise.
     let mapping = unsafe { Mapping::of(spec) }?;
     let trees = detached(spec, mapping.as_ref())?;
-    // A runtime's own SELinux domain may not read the bundle.
-    selinux::keep_domain();
+    selinux::prepare_for_runtime();
     let label = selinux::mount_label(spec);
     let root = match &mapping {
         Some(mapping) => Ok(rootfs.mapped(mapping, label)?),

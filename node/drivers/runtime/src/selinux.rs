@@ -13,6 +13,8 @@ const MODULE: &str = include_str!("selinux.cil");
 const MODULE_LABEL: &str = "system_u:object_r:shoal_module_1_t:s0";
 /// Only the reference policy has this type. `container-selinux` already has the module's rules.
 const REFERENCE_LABEL: &str = "system_u:object_r:dockerd_exec_t:s0";
+const RUNTIME_LABEL: &str = "system_u:system_r:spc_t:s0";
+const AT_EXEC: &str = "/proc/thread-self/attr/exec";
 
 /// Whether the kernel has a policy, enforcing or permissive.
 pub fn is_enabled() -> bool {
@@ -31,9 +33,9 @@ pub fn needs_module() -> bool {
 /// Adds our module to the host's policy permanently. This recompiles the whole policy. The file's name becomes the module's.
 pub fn install_module(file: &Path) -> Result<(), String> {
     std::fs::write(file, MODULE).map_err(|e| format!("write {}: {e}", file.display()))?;
-    // The domain of semodule may not read our files or write to our pipes.
+    // The domain of semodule may not read our files or write to our pipes, so it stays in ours.
     let run = || {
-        keep_domain();
+        std::fs::write(AT_EXEC, std::fs::read("/proc/thread-self/attr/current")?)?;
         Command::new("/usr/sbin/semodule")
             .arg("--install")
             .arg(file)
@@ -47,12 +49,12 @@ pub fn install_module(file: &Path) -> Result<(), String> {
     }
 }
 
-/// Programs that this thread starts from now on stay in its domain. If that is refused, the policy's transitions apply.
-pub(crate) fn keep_domain() {
-    if is_enabled()
-        && let Ok(own) = std::fs::read("/proc/thread-self/attr/current")
-    {
-        let _ = std::fs::write("/proc/thread-self/attr/exec", own);
+/// Chooses the domain of the OCI runtime that this thread starts. The reference policy's own may not read our bundles.
+/// A runtime executes itself again, so it would also get there from the daemon's domain.
+pub(crate) fn prepare_for_runtime() {
+    if is_valid(MODULE_LABEL) {
+        // If this is refused, the runtime reports what it may not do.
+        let _ = std::fs::write(AT_EXEC, RUNTIME_LABEL);
     }
 }
 
