@@ -96,11 +96,11 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
     let (cgroup, spec, bundle) = (config.cgroup, config.spec, config.bundle);
     let mut prepared = prepare(config)?;
     let (ours, theirs) = channel::pair()?;
-    let cloned = match &prepared.namespaces.user {
+    let cloned = match prepared.namespaces.has_no_return() {
         // SAFETY: one thread, by the caller's promise.
-        Some(_) => unsafe { crate::foreign_userns::clone(&prepared.namespaces, cgroup) },
+        true => unsafe { crate::sibling::clone(&prepared.namespaces, cgroup) },
         // SAFETY: the same.
-        None => unsafe { clone(&prepared.namespaces, cgroup) },
+        false => unsafe { clone(&prepared.namespaces, cgroup) },
     }?;
     match cloned {
         sys::Cloned::Child => {

@@ -52,18 +52,32 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
         crate::idmap::own(&stdio, &map, process.user().uid());
     }
     let (ours, theirs) = channel::pair()?;
-    // Affects only the children of this thread.
-    if namespaces & libc::CLONE_NEWPID != 0 {
-        sys::setns(target, libc::CLONE_NEWPID).map_err(doing("enter the container's pid namespace"))?;
-    }
-    // SAFETY: by the caller's promise.
-    let mut cloned = unsafe { sys::clone3(0, cgroup) };
-    if matches!(cloned, Err(rustix::io::Errno::BUSY)) {
-        let nested = nested_cgroup()?;
-        // SAFETY: the same.
-        cloned = unsafe { sys::clone3(0, Some(nested.as_fd())) };
-    }
-    match cloned.map_err(doing("clone the exec's process"))? {
+    let needs_helper = shoal_node_os::userns::is_inside();
+    let clone = if needs_helper {
+        sys::clone3_sibling
+    } else {
+        sys::clone3
+    };
+    let enter_and_clone = || {
+        // Affects only the children of this thread.
+        if namespaces & libc::CLONE_NEWPID != 0 {
+            sys::setns(target, libc::CLONE_NEWPID).map_err(doing("enter the container's pid namespace"))?;
+        }
+        // SAFETY: by the caller's promise.
+        let mut cloned = unsafe { clone(0, cgroup) };
+        if matches!(cloned, Err(rustix::io::Errno::BUSY)) {
+            let nested = nested_cgroup()?;
+            // SAFETY: the same.
+            cloned = unsafe { clone(0, Some(nested.as_fd())) };
+        }
+        cloned.map_err(doing("clone the exec's process"))
+    };
+    let cloned = match needs_helper {
+        // SAFETY: by the caller's promise.
+        true => unsafe { crate::sibling::through_helper(enter_and_clone) },
+        false => enter_and_clone(),
+    };
+    match cloned? {
         sys::Cloned::Child => {
             drop(ours);
             child(

@@ -114,6 +114,11 @@ impl Namespaces {
         self.new_user() || self.user.is_some()
     }
 
+    /// Whether the process that enters them for the clone may be unable to return to its own.
+    pub fn has_no_return(&self) -> bool {
+        self.user.is_some() || self.pid.is_some() && shoal_node_os::userns::is_inside()
+    }
+
     pub fn uts(&self) -> bool {
         self.new & libc::CLONE_NEWUTS as u64 != 0
     }

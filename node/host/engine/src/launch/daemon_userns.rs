@@ -12,9 +12,11 @@ pub fn adapt(input: &mut Input) {
         return;
     }
     if is_daemons(&input.namespaces.pid, "pid") && !may_mount("proc") {
+        input.namespaces.pid = Ns::Host;
         bind_from_host(input, "/proc");
     }
     if is_daemons(&input.namespaces.ipc, "ipc") && !may_mount("mqueue") {
+        input.namespaces.ipc = Ns::Host;
         bind_from_host(input, "/dev/mqueue");
     }
     if input.namespaces.network == Ns::Own && input.ids.is_none() {
@@ -48,7 +50,7 @@ fn is_daemons(namespace: &Ns, kind: &str) -> bool {
     }
 }
 
-/// Only the owner of a namespace may mount its file system. A daemon in LXC owns its namespaces, and a rootless one does not.
+/// Only the owner of a namespace may enter it or mount its file system. A daemon in LXC owns its namespaces, and a rootless one does not.
 fn may_mount(kind: &str) -> bool {
     fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)
         .and_then(fsconfig_create)

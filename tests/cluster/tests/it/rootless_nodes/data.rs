@@ -23,7 +23,10 @@ fn owners(host: &Host) -> String {
 /// Starts `db` on a node with root, and returns the owners of its files.
 fn create_db(c: &Cluster, home: usize, options: &str) -> String {
     ok(&c.hosts[0], "node update --availability pause host2");
-    let options = format!("--mount src=data,dst=/data --update-monitor 100ms {options}");
+    // Health checks are execs, after which the shim must still be able to start the watchdog for a freeze.
+    let options = format!(
+        "--mount src=data,dst=/data --update-monitor 100ms --health-cmd true --health-interval 500ms {options}"
+    );
     c.sleepers(0, "db", 1, &words(options.trim_end()));
     in_volume(&c.hosts[home], FILL);
     let original = owners(&c.hosts[home]);

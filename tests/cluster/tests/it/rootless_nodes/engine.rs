@@ -22,6 +22,17 @@ fn options_work_or_are_refused_with_a_remedy() {
         &host,
         &format!("run -d --name shared --pid host --ipc host {IMAGE} sleep 1000"),
     );
+    ok(&host, &format!("run -d --name own {IMAGE} sleep 1000"));
+    ok(&host, &format!("run -d --pid container:own {IMAGE} sleep 1000"));
+    ok(&host, "exec own true");
+    // A shim could not return from a container's PID namespace to start its watchdog.
+    for pid in host.processes() {
+        if let [Ok(own), Ok(next)] =
+            ["pid", "pid_for_children"].map(|name| fs::read_link(format!("/proc/{pid}/ns/{name}")))
+        {
+            assert_eq!(own, next);
+        }
+    }
     let sees_daemon = format!("grep -q shoald /proc/{}/comm", host.daemon_pid().unwrap());
     for (options, script) in [
         ("--pid host --ipc host --uts host", sees_daemon.as_str()),

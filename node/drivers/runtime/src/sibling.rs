@@ -1,5 +1,6 @@
-//! A container in another's user namespace. Nobody returns from a user namespace, and what is made new belongs to the one
-//! that its maker is in: so a process in between enters it, and the container's first process is its sibling.
+//! Clones into namespaces from which the shim could not return: a process in between enters them, and the new process is its
+//! sibling. No process returns from a user namespace. A rootless shim cannot return to the host's PID namespace either, where it
+//! has to start its threads and its watchdog.
 //!
 //! ```text
 //! shim ── clone ──▶ between: enters network, pid, user ── clone (sibling) ──▶ the first process, the shim's child
@@ -15,18 +16,27 @@ use crate::error::{Error, Result, doing};
 use crate::namespaces::Namespaces;
 use crate::sys::{self, Cloned};
 
-/// Clones into `namespaces.user`; the rest as `container::spawn` has it.
+/// Clones a container's first process.
 ///
 /// # Safety
 /// The calling process must have one thread only.
 pub unsafe fn clone(namespaces: &Namespaces, cgroup: Option<BorrowedFd<'_>>) -> Result<Cloned> {
-    let (read, write) = rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map_err(doing("create a pipe"))?;
+    // SAFETY: the caller's promise; the helper is a copy of its one thread.
+    unsafe { through_helper(|| enter(namespaces, cgroup)) }
+}
+
+/// Runs `enter_and_clone`, which ends with [`sys::clone3_sibling`], in a helper process.
+///
+/// # Safety
+/// No other thread may hold a lock that the helper uses, such as the allocator's.
+pub unsafe fn through_helper(enter_and_clone: impl FnOnce() -> Result<Cloned>) -> Result<Cloned> {
+    let (read, write) =
+        rustix::pipe::pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK).map_err(doing("create a pipe"))?;
     // SAFETY: the caller's promise.
     let between = unsafe { sys::clone3(0, None) }.map_err(doing("clone a process"))?;
     let Cloned::Parent { pidfd, .. } = between else {
         drop(read);
-        // SAFETY: the caller's promise; this is a copy of its one thread.
-        match unsafe { enter(namespaces, cgroup) } {
+        match enter_and_clone() {
             Ok(Cloned::Child) => return Ok(Cloned::Child),
             Ok(Cloned::Parent { pid, .. }) => {
                 let _ = rustix::io::write(&write, &pid.to_ne_bytes());
@@ -39,13 +49,13 @@ pub unsafe fn clone(namespaces: &Namespaces, cgroup: Option<BorrowedFd<'_>>) -> 
         sys::exit(0);
     };
     drop(write);
-    let said = rest(&read);
-    let _ = rustix::process::waitid(WaitId::PidFd(pidfd.as_fd()), WaitIdOptions::EXITED);
-    let said = said?;
+    // Not until the end of the pipe: a process that is born in a frozen cgroup keeps it open.
+    let _ = rustix::io::retry_on_intr(|| {
+        rustix::process::waitid(WaitId::PidFd(pidfd.as_fd()), WaitIdOptions::EXITED)
+    });
+    let said = rest(&read)?;
     let Some((head, text)) = said.split_first_chunk() else {
-        return Err(Error::new(
-            "the helper process that enters the user namespace exited",
-        ));
+        return Err(Error::new("the helper process that enters the namespaces exited"));
     };
     let pid = u32::from_ne_bytes(*head);
     let Some(known) = i32::try_from(pid).ok().and_then(Pid::from_raw) else {
@@ -74,12 +84,12 @@ fn rest(pipe: &OwnedFd) -> Result<Vec<u8>> {
     let mut piece = [0; 512];
     loop {
         match rustix::io::read(pipe, &mut piece) {
-            Ok(0) => return Ok(out),
+            Ok(0) | Err(rustix::io::Errno::AGAIN) => return Ok(out),
             Ok(count) => out.extend_from_slice(&piece[..count]),
             Err(rustix::io::Errno::INTR) => {}
             Err(e) => {
                 return Err(Error::os(
-                    "read from the helper process that enters the user namespace",
+                    "read from the helper process that enters the namespaces",
                     e,
                 ));
             }
