@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use shoal_node_core_rootless::cgroups::{Delegation, find};
 use shoal_node_core_rootless::{check, ids};
 use shoal_node_drivers_network::rootless::{install_relay, uplink};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -27,6 +28,8 @@ pub struct Node {
     has_old_ids: bool,
     /// Keeps the scope alive while the holder is replaced.
     _idle: Option<Idle>,
+    /// If the first mount namespace ended, `/proc/self/exe` would lose its path, by which the shim is found.
+    _first_mounts: File,
 }
 
 impl Node {
@@ -43,6 +46,7 @@ impl Node {
         }
         let run = RunDir::lock(options.exec_root)?;
         let wanted = ids::of_user(user, &ThisHost);
+        let first_mounts = File::open("/proc/self/ns/mnt")?;
         let is_new = !namespaces::join(&run)?;
         let mut idle = None;
         if is_new {
@@ -70,7 +74,7 @@ impl Node {
         if has_scope && idle.is_none() {
             cgroups::adopt(idle.insert(Idle::start(&mut Command::new(Idle::PROGRAM))?).pid())?;
         }
-        shoal_node_os::netns::detach(std::fs::File::open(run.netns_link())?.into())?;
+        shoal_node_os::netns::detach(File::open(run.netns_link())?.into())?;
         uplink::configure().context("could not set up the containers' network namespace")?;
         if let Err(error) = uplink::guard_loopback() {
             tracing::warn!(%error, "could not filter raw packets from --network host to the host's loopback; this needs Linux 5.16");
@@ -84,6 +88,7 @@ impl Node {
             data_root,
             has_old_ids,
             _idle: idle,
+            _first_mounts: first_mounts,
         })
     }
 
