@@ -31,7 +31,7 @@ class Engine:
         info = self.peer.api("GET", "/info")
         if "name=rootless" not in info["SecurityOptions"] or "overlay" not in info["Driver"]:
             sys.exit(f"{name} is not rootless on overlayfs: {info}")
-        self.title = f"{name} {info['ServerVersion']}, {network}"
+        self.title = f"Podman {info['ServerVersion']}, {network}" if name == "podman" else "Shoal"
         self.peer.api("POST", "/images/create?fromSrc=-&repo=busybox", Path(os.environ["LAB_BUSYBOX_ROOTFS"]).read_bytes(), raw=True)
         # It runs throughout, so no start pays for setting up a bridge.
         ports = {"5000/tcp": [{"HostPort": self.port}]}
