@@ -150,7 +150,7 @@ case_console() {
   timeout 300 script -qefc "stty -isig rows 31 cols 97; wine shoal.exe run -it --name $id -v .:/a busybox sh /a/program" screen <&3 &
   eventually grep ready screen
   # Ctrl-C and Ctrl-Z are keys, and the input continues after them.
-  for key in '\003' '\032' a; do printf %b "$key" >&3 && sleep 1; done
+  for key in '\003' '\032' a b; do printf %b "$key" >&3 && sleep 1; done
   wait $! || status=$?
   prints 5 echo $status
   native logs "$id" >log

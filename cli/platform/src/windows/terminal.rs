@@ -8,11 +8,11 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use windows_sys::Win32::System::Console::{
     CONSOLE_SCREEN_BUFFER_INFO, DISABLE_NEWLINE_AUTO_RETURN, ENABLE_ECHO_INPUT, ENABLE_LINE_INPUT,
     ENABLE_PROCESSED_INPUT, ENABLE_PROCESSED_OUTPUT, ENABLE_VIRTUAL_TERMINAL_INPUT,
-    ENABLE_VIRTUAL_TERMINAL_PROCESSING, GetConsoleMode, GetConsoleScreenBufferInfo, SetConsoleMode,
+    ENABLE_VIRTUAL_TERMINAL_PROCESSING, GetConsoleMode, GetConsoleScreenBufferInfo, ReadConsoleW,
+    SetConsoleMode,
 };
 
 const RESIZE_INTERVAL: Duration = Duration::from_millis(250);
-const CTRL_Z: u8 = 0x1a;
 
 /// The modes to restore.
 pub struct Raw {
@@ -75,15 +75,34 @@ pub fn is_foreground() -> bool {
 }
 
 pub async fn copy_input(to: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
+    if !mode(&stdin()).is_ok_and(|mode| mode & ENABLE_LINE_INPUT == 0) {
+        return tokio::io::copy(&mut tokio::io::stdin(), to).await.map(drop);
+    }
     loop {
-        tokio::io::copy(&mut tokio::io::stdin(), to).await?;
-        // The standard library reports Ctrl-Z as the end of the input, but in raw mode it is a key.
-        if !mode(&stdin()).is_ok_and(|mode| mode & ENABLE_LINE_INPUT == 0) {
-            return Ok(());
-        }
-        to.write_all(&[CTRL_Z]).await?;
+        let keys = tokio::task::spawn_blocking(read_keys).await??;
+        to.write_all(keys.as_bytes()).await?;
         to.flush().await?;
     }
+}
+
+/// The standard library reports Ctrl-Z as the end of the input, but in raw mode it is a key.
+fn read_keys() -> io::Result<String> {
+    let (mut units, mut buffer, mut count) = (Vec::new(), [0u16; 1024], 0);
+    // A read may end after the first half of a surrogate pair.
+    while matches!(units.last(), None | Some(0xd800..0xdc00)) {
+        // SAFETY: the buffer has the stated number of units, and the last argument is optional.
+        check(unsafe {
+            ReadConsoleW(
+                stdin().as_raw_handle(),
+                buffer.as_mut_ptr().cast(),
+                buffer.len() as u32,
+                &mut count,
+                std::ptr::null(),
+            )
+        })?;
+        units.extend_from_slice(&buffer[..count as usize]);
+    }
+    Ok(String::from_utf16_lossy(&units))
 }
 
 /// Not undone at exit, since another command of the same pipeline may still need it.
