@@ -39,11 +39,7 @@ pub async fn serve() -> Result<()> {
 
 fn spawn(wsl: &Wsl, words: &[&str]) -> Result<Child> {
     let mut command = Command::from(wsl.as_root());
-    command
-        .args(words)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null());
+    command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped());
     command
         .kill_on_drop(true)
         .spawn()
@@ -53,7 +49,9 @@ fn spawn(wsl: &Wsl, words: &[&str]) -> Result<Child> {
 async fn accept(mut listener: Listener, wsl: Arc<Wsl>) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     while let Ok(permit) = permits.clone().acquire_owned().await {
-        let Ok(pipe) = listener.accept().await else {
+        let accepted = listener.accept().await;
+        let Ok(pipe) = accepted.inspect_err(|error| eprintln!("could not accept a connection: {error}"))
+        else {
             tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
