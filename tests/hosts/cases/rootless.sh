@@ -26,9 +26,7 @@ install_node() {
   fails "and nothing is written" test -e ~ann/.config/systemd
   mv /etc/subuid{.saved,}
   succeeds "Ubuntu's AppArmor profile loads" apparmor_parser /usr/share/shoal/apparmor-profile
-  # This guest has no polkit, which lets users do that themselves.
-  has "the installation asks for lingering" "sudo loginctl enable-linger ann" "$(as_ann shoal rootless install)"
-  loginctl enable-linger ann
+  succeeds "one command installs the node" as_ann shoal rootless install
   has "the daemon has that profile" shoald-rootless "$(cat "/proc/$(cat /run/user/1000/shoald.pid)/attr/current")"
   has "docker uses the context" name=rootless "$(as_ann "docker info -f '{{.SecurityOptions}}'")"
   succeeds "the doctor finds no error" as_ann shoal doctor
