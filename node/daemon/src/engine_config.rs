@@ -60,7 +60,7 @@ pub fn engine_config(config: &Config) -> Result<EngineConfig> {
     engine.shared_folders.drives = config.guest.windows_drives().map(PathBuf::from);
     engine.init_bin.clone_from(&config.init_path);
     engine.cgroup_parent = config.cgroup_parent.clone().unwrap_or_default();
-    engine.rootless = config.rootless;
+    engine.rootless = config.rootless && shoal_node_os::userns::is_inside();
     crate::rootless::configure(&mut engine);
     if config.features.get("cdi") == Some(&false.into()) {
         engine.cdi_dirs.clear();

@@ -34,10 +34,9 @@ pub fn default_paths() -> Paths {
 /// Call it before any thread starts.
 pub fn enter(config: &Config) -> Result<()> {
     let Some(login) = login() else {
-        anyhow::ensure!(
-            !config.rootless || shoal_node_os::userns::is_inside(),
-            "the option \"rootless\" is set, but root started the daemon: start it as an ordinary user, or remove the option"
-        );
+        if config.rootless && !shoal_node_os::userns::is_inside() {
+            tracing::warn!("the option rootless has no effect: root started the daemon");
+        }
         return Ok(());
     };
     // The group's number would name a subordinate id.

@@ -121,3 +121,16 @@ fn containers_and_ports_outlive_the_daemon_the_holder_and_pasta() {
         host.processes().is_empty().then_some(())
     });
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn the_option_has_no_effect_for_root() {
+    let mut world = World::new();
+    let mut host = world.host();
+    host.args.push("--rootless".into());
+    host.start();
+    eventually("the daemon warns", LIMIT, || {
+        host.log().contains("rootless has no effect").then_some(())
+    });
+    assert!(!ok(&host, "info -f {{.SecurityOptions}}").contains("rootless"));
+}
