@@ -3,7 +3,7 @@
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{FileType, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::mount::OpenTreeFlags;
 use shoal_node_os::root::open as open_in_root;
@@ -11,15 +11,20 @@ use shoal_node_os::root::open as open_in_root;
 use crate::error::{Result, doing};
 use crate::{mounts, sys};
 
-const DEVPTS_SUPER_MAGIC: i64 = 0x1cd1;
-
 /// Both ends of a new terminal: (master, the process's end).
 pub fn open(root: BorrowedFd<'_>) -> Result<(OwnedFd, OwnedFd)> {
     let made = || {
         let flags = OFlags::RDWR | OFlags::NOCTTY;
-        let master = open_in_root(root, Path::new("/dev/pts/ptmx"), flags)?;
-        // Whatever lies at that path: only a terminal of a devpts will do.
-        if rustix::fs::fstatfs(&master)?.f_type as i64 != DEVPTS_SUPER_MAGIC {
+        let master = match open_in_root(root, Path::new("/dev/pts/ptmx"), flags) {
+            // In a bind of the host's /dev, only the machine's root may open that one.
+            Err(Errno::ACCESS) => open_in_root(root, Path::new("/dev/ptmx"), flags)?,
+            opened => opened?,
+        };
+        // Whatever lies at that path: only the multiplexer of a devpts will do.
+        let stat = rustix::fs::fstat(&master)?;
+        if FileType::from_raw_mode(stat.st_mode) != FileType::CharacterDevice
+            || stat.st_rdev != rustix::fs::makedev(5, 2)
+        {
             return Err(Errno::NODEV);
         }
         rustix::pty::unlockpt(&master)?;

@@ -94,7 +94,14 @@ fn plan_one(
                 destination.display()
             ))
         })?;
-        let (tree, is_dir) = tree_of(from, recursive).map_err(|e| failed(&source, &destination, e))?;
+        let (tree, is_dir) = tree_of(from, recursive).map_err(|e| {
+            let mut error = failed(&source, &destination, e);
+            if e == Errno::INVAL && !recursive && shoal_node_os::userns::is_inside() {
+                error.message +=
+                    " (a rootless node cannot leave out the mounts below it: make the bind recursive)";
+            }
+            error
+        })?;
         if let Some(mapping) = mapping {
             // File systems without such mounts are shown as they are: their files belong to nobody then.
             match mapping.apply(tree.as_fd()) {

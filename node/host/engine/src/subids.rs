@@ -11,6 +11,9 @@ use std::path::Path;
 const SUBUID: &str = "/etc/subuid";
 const SUBGID: &str = "/etc/subgid";
 
+/// Completes "a rootless node …".
+pub const NO_REMAPPING: &str = "has no further ids for userns-remap or --userns private (remove the option: its containers are in a user namespace already)";
+
 /// The daemon's mapping (`userns-remap`), and the one for containers that ask for a user namespace themselves.
 pub struct Subids {
     /// Of every container that does not opt out.
@@ -27,6 +30,7 @@ impl Subids {
         let daemon = match remap {
             "" => None,
             remap => {
+                host.admit(|_| [NO_REMAPPING.into()])?;
                 host::user_namespaces(kernel.0, &kernel.1)?;
                 Some(resolve(remap)?)
             }

@@ -249,7 +249,7 @@ fn volumes_with_a_device_are_mounted_for_a_copy() {
     e.ok(&["volume", "rm", &volume]);
     assert!(dir.path().join("new").exists());
 
-    let broken = "type=volume,dst=/x,volume-opt=type=nofs,volume-opt=device=x,volume-opt=o=password=hunter2";
+    let broken = "type=volume,dst=/x,volume-opt=type=tmpfs,volume-opt=device=x,volume-opt=o=password=hunter2";
     let error = e.code(&["run", "--rm", "--mount", broken, IMAGE, "true"]).2;
     assert!(
         error.contains("password=********") && !error.contains("hunter2"),

@@ -61,20 +61,19 @@ fn the_daemons_own_seccomp_profile() {
     assert_eq!(e.sh(&[], "grep '^Seccomp:' /proc/self/status | cut -f2"), "0");
     let host = e.host().expect("ours");
     host.stop();
-    let bad = std::process::Command::new(shoal_tests_harness::binary("shoald"))
+    let bad = host
+        .user_command(shoal_tests_harness::binary("shoald"))
         .args([
             "--seccomp-profile",
             "/nonexistent",
             "-H",
             "unix:///tmp/shoal-never.sock",
         ])
-        .args([
-            "--data-root",
-            "/tmp/shoal-never",
-            "--exec-root",
-            "/tmp/shoal-never",
-            "--pidfile",
-        ])
+        .arg("--data-root")
+        .arg(host.dir().join("other-data"))
+        .arg("--exec-root")
+        .arg(host.dir().join("other-run"))
+        .arg("--pidfile")
         .arg(host.dir().join("other.pid"))
         .output()
         .expect("shoald runs");

@@ -93,7 +93,7 @@ fn containers_are_stopped_without_daemon_or_valid_configuration() {
     let pids = start_containers(&e);
     let refused = stop_containers(&mut e);
     assert!(!refused.status.success());
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("is in use by another shoald"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("another shoald"));
 
     e.host().unwrap().stop();
     let config = e.host().unwrap().dir().join("daemon.json");

@@ -135,6 +135,7 @@ fn a_data_root_on_an_overlay_is_refused_at_start() {
     let script = r#"
 cd "$(dirname "$0")"
 mkdir lower upper work
+chown --reference=.. upper
 exec unshare --mount sh -ec '
     mount -t overlay overlay -o lowerdir=lower,upperdir=upper,workdir=work ../data
     exec "$@"' sh "$@"

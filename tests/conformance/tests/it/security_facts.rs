@@ -63,7 +63,13 @@ pub fn check(out: &str, whose: &str) {
     holds("/proc", &["nosuid", "noexec", "nodev"]);
     holds("/sys", &["ro", "nosuid", "noexec", "nodev"]);
     holds("/dev", &["nosuid", "size=65536k", "mode=755"]);
-    holds("/dev/pts", &["gid=5", "mode=620"]);
+    // The kernel shows the host's id of the group tty.
+    let tty = if shoal_tests_harness::all_hosts_are_rootless() {
+        "gid=1100004"
+    } else {
+        "gid=5"
+    };
+    holds("/dev/pts", &[tty, "mode=620"]);
     holds("/dev/shm", &["nosuid", "noexec", "nodev", "size=65536k"]);
     holds("/dev/mqueue", &["nosuid", "noexec", "nodev"]);
     holds("/sys/fs/cgroup", &["ro"]);

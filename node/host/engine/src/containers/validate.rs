@@ -55,6 +55,9 @@ impl Checks {
         caps::normalize(&host.cap_add, "CapAdd").map_err(invalid)?;
         caps::normalize(&host.cap_drop, "CapDrop").map_err(invalid)?;
         self.confinement.host.admit(|own| own.against_container(host))?;
+        self.confinement
+            .host
+            .admit(|_| (host.userns_mode == "private").then(|| crate::subids::NO_REMAPPING.into()))?;
         let own = self.confinement.host.restrictions.iter();
         warnings.extend(restrictions::message(own.flat_map(|own| own.warnings(host))));
         self.limits(&mut host.resources, false, &mut warnings)?;

@@ -3,7 +3,7 @@
 use rustix::mount::{FsOpenFlags, fsconfig_create, fsopen};
 use shoal_node_core_host::binds;
 use shoal_node_core_host::ocispec::{Input, Mount, Ns};
-use shoal_node_os::userns;
+use shoal_node_os::{netns, userns};
 use std::fs::read_link;
 use std::path::Path;
 
@@ -40,6 +40,14 @@ pub fn adapt(input: &mut Input) {
     }
 }
 
+/// runc looks for cgroups of v1 at the host's paths, which a rootless daemon has covered with its own subtrees.
+pub fn adapt_for_other_runtime(input: &mut Input) {
+    const CGROUPS: &str = "/sys/fs/cgroup";
+    if netns::is_detached() && !input.cgroup_v2 && !is_mounted(input, CGROUPS) {
+        input.mounts.push(empty_directory(CGROUPS));
+    }
+}
+
 fn is_daemons(namespace: &Ns, kind: &str) -> bool {
     match namespace {
         Ns::Own => false,
@@ -59,26 +67,32 @@ fn may_mount(kind: &str) -> bool {
 
 /// An empty directory replaces one that the host lacks.
 fn bind_from_host(input: &mut Input, path: &str) {
-    if input
-        .mounts
-        .iter()
-        .any(|mount| binds::clean(mount.destination()) == path)
-    {
+    if is_mounted(input, path) {
         return;
     }
-    let destination = path.to_owned();
     input.mounts.push(match Path::new(path).exists() {
         true => Mount::Given {
             source: path.into(),
             kind: "bind".into(),
-            destination,
+            destination: path.into(),
             options: ["rbind", "rprivate", "nosuid", "noexec", "nodev"]
                 .map(Into::into)
                 .into(),
         },
-        false => Mount::Tmpfs {
-            destination,
-            options: vec!["ro".into()],
-        },
+        false => empty_directory(path),
     });
+}
+
+fn is_mounted(input: &Input, path: &str) -> bool {
+    input
+        .mounts
+        .iter()
+        .any(|mount| binds::clean(mount.destination()) == path)
+}
+
+fn empty_directory(path: &str) -> Mount {
+    Mount::Tmpfs {
+        destination: path.into(),
+        options: vec!["ro".into()],
+    }
 }

@@ -65,6 +65,9 @@ impl Start {
     pub fn describe(self) -> Result<Described> {
         let mut input = self.input;
         super::daemon_userns::adapt(&mut input);
+        if self.runtime.is_some() {
+            super::daemon_userns::adapt_for_other_runtime(&mut input);
+        }
         let mapped = input.ids.is_some();
         let (netns, joined) = match &self.network {
             Network::Host => (shim::Netns::Host, None),

@@ -102,7 +102,7 @@ fn the_host_and_a_killed_daemon_keep_networks_as_they_were() {
     ] {
         let words: Vec<&str> = damage.split(' ').collect();
         assert!(
-            host.command(words[0])
+            host.engine_command(words[0])
                 .args(&words[1..])
                 .status()
                 .unwrap()

@@ -78,6 +78,10 @@ fn published_ports_of_both_families_and_of_ranges() {
         format!("http://[{gateway}]:18320/"),
         "http://[::1]:18320/".into(),
     ] {
+        // A rootless node's bridges are not on the host.
+        if host.is_rootless() && url.contains(&gateway) {
+            continue;
+        }
         shoal_tests_harness::eventually(&url, Duration::from_secs(20), || {
             let out = host
                 .command("curl")

@@ -188,10 +188,16 @@ fn archives_go_in_plain_and_compressed() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn what_cannot_be_extracted_is_refused_in_docker_s_words() {
     let e = Engine::start();
+    let source = tempfile::tempdir().unwrap();
     let c = Container::run(
         &e,
         "bad",
-        &["-v", "/ro:/ro:ro", "-v", &format!("{}:/rv:ro", e.name("rv"))],
+        &[
+            "-v",
+            &format!("{}:/ro:ro", source.path().display()),
+            "-v",
+            &format!("{}:/rv:ro", e.name("rv")),
+        ],
         "mkdir -p /t/d; touch /t/l; ln -s /rv /lrv",
     );
     let file = tar(json!([{"n": "d", "d": "x"}]));
@@ -254,7 +260,6 @@ fn what_cannot_be_extracted_is_refused_in_docker_s_words() {
     assert_eq!(readonly.sh("cat /vol/d"), "x");
     drop(c);
     e.docker(&["volume", "rm", &e.name("rv")]);
-    let _ = std::fs::remove_dir(Path::new("/ro"));
 }
 
 #[test]

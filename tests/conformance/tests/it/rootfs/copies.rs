@@ -1,6 +1,7 @@
 //! `docker cp`, and the same files looked at in other ways.
 
 use super::*;
+use std::os::unix::fs::MetadataExt;
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
@@ -151,7 +152,9 @@ fn the_stock_cp_both_ways() {
     }
     // Streams.
     let out = e.docker(&["cp", &there("/d/sub"), "-"]);
-    assert_eq!(list(&out.stdout), ["d755 0/0 0 sub/", "-644 0/0 3 sub/f"]);
+    let client = std::fs::metadata("/proc/self").unwrap();
+    let copied = format!("-644 {}/{} 3 sub/f", client.uid(), client.gid());
+    assert_eq!(list(&out.stdout), ["d755 0/0 0 sub/", &copied]);
     let mut child = e
         .command(&["cp", "-", &there("/tmp")])
         .stdin(std::process::Stdio::piped())
