@@ -15,6 +15,7 @@ from machine import Files, Machine, MachineError, Result
 
 HERE = Path(__file__).resolve().parent
 HOSTS = "root@node1 root@node2 admin@node3"
+INSTALL = 'mount -o loop,nobarrier "$1" "$2"; cp "$3" "$2/tmp/shoal.deb"; chroot "$2" dpkg -i /tmp/shoal.deb; umount "$2"'
 
 
 class Laptop:
@@ -66,11 +67,17 @@ def output(command: Sequence[str | Path]) -> str:
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
-def start(files: Files, stack: ExitStack) -> tuple[Laptop, list[Machine]]:
+def start(files: Files, stack: ExitStack, package: Path | None = None) -> tuple[Laptop, list[Machine]]:
+    """`package` is installed before the boot, which takes seconds instead of minutes."""
     scratch = files.disk.parent
     files = replace(files, disk=scratch / "bare.img")
     if not files.disk.exists():
         output(["unshare", "--mount", "--propagation", "private", HERE / "bare-disk", scratch])
+    if package:
+        disk = scratch / "installed.img"
+        output(["cp", "--sparse=always", "--reflink=auto", files.disk, disk])
+        output(["unshare", "--mount", "--propagation", "private", "sh", "-ec", INSTALL, "sh", disk, scratch / "bare", package])
+        files = replace(files, disk=disk)
     laptop = Laptop(scratch / "laptop", stack)
     in_switch = ["nsenter", f"--net={laptop.switch}"]
     nodes = []
@@ -85,6 +92,6 @@ def start(files: Files, stack: ExitStack) -> tuple[Laptop, list[Machine]]:
         stack.callback(nodes[-1].close)
     for node in nodes:
         node.await_boot()
-        if not node.run("systemctl start ssh && ! command -v shoal shoald docker").passed:
+        if not node.run("systemctl start ssh" + ("" if package else " && ! command -v shoal shoald docker")).passed:
             raise MachineError(f"{node.name} is not a bare server with sshd")
     return laptop, nodes

@@ -12,7 +12,7 @@ def run(files: Files) -> bool:
     previous = files.disk.parent / "previous"
     bare.output([bare.HERE / "previous-release", previous])
     with ExitStack() as stack:
-        laptop, nodes = bare.start(files, stack)
+        laptop, nodes = bare.start(files, stack, next(previous.glob("*.deb")))
         (laptop.home / "previous").symlink_to(previous)
         passed = all(laptop.run(f'. "$REPOSITORY/tests/hosts/upgrade.sh"; {step}').passed for step in STEPS)
         if not passed:
