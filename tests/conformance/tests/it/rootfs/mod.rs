@@ -9,7 +9,6 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{Answer, request_raw, run};
-use std::path::Path;
 
 /// Removed when the case ends, however it ends.
 struct Container<'a> {
