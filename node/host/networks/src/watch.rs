@@ -83,6 +83,12 @@ impl Watcher {
             ),
             Ok(None) | Err(_) => (true, true),
         };
+        // A flush of the ruleset deletes the uplink's tables together with ours.
+        if rules.own
+            && let Err(error) = shoal_node_drivers_network::rootless::uplink::repair()
+        {
+            tracing::warn!(%error, "could not repair the rootless uplink");
+        }
         let repair = due || rules.own || own_link;
         let mut interfaces = None;
         if repair {

@@ -114,6 +114,14 @@ pub fn configure() -> Result<()> {
     })
 }
 
+/// Restores the interface and its rules. Does nothing on a node with root.
+pub fn repair() -> Result<()> {
+    match shoal_node_os::netns::is_detached() {
+        true => configure().and_then(|()| guard_loopback()),
+        false => Ok(()),
+    }
+}
+
 /// Drops packets for loopback addresses, which Debian 12's pasta would deliver to the host's. Routing never sends any, but a
 /// container with `--network host` can write frames itself.
 pub fn guard_loopback() -> Result<()> {

@@ -44,8 +44,8 @@ fn options_work_or_are_refused_with_a_remedy() {
             "grep -q 65536 /proc/sys/net/ipv4/ping_group_range",
         ),
         (
-            "--sysctl kernel.domainname=lan",
-            "grep -q lan /proc/sys/kernel/domainname",
+            "--sysctl net.core.somaxconn=99",
+            "grep -qx 99 /proc/sys/net/core/somaxconn",
         ),
         ("--ulimit nofile=100", "[ $(ulimit -n) = 100 ]"),
     ] {

@@ -124,7 +124,13 @@ fn assert_nothing_runs(e: &mut Engine) {
     assert!(!mounts.contains(&format!("{}/", store(e).display())), "{mounts}");
     let daemon = Vec::from_iter(host(e).daemon_pid());
     eventually("the shim has exited", LIMIT, || {
-        (host(e).processes() == daemon).then_some(())
+        let mut processes = host(e).processes();
+        processes.retain(|pid| {
+            let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            // A rootless daemon's helpers.
+            !line.starts_with(b"shoal-holder") && !line.starts_with(b"pasta")
+        });
+        (processes == daemon).then_some(())
     });
 }
 
