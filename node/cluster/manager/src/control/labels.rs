@@ -5,10 +5,12 @@ use crate::feature_level::{self, Scope};
 use crate::ledger::Ledger;
 use shoal_api_backend::Result;
 use shoal_api_types::Slice;
-use shoal_api_types::labels::Level;
+use shoal_api_types::container::Config;
+use shoal_api_types::labels::{Level, SELINUX_RELABEL};
+use shoal_api_types::mount::MountType;
 use shoal_node_core_cluster::port_options::{self, LOCAL_FIRST, PROXY_PROTOCOL};
 pub(super) use shoal_node_core_host::labels::Place;
-use shoal_node_core_host::{labels, volume_options};
+use shoal_node_core_host::{binds, labels, selinux, volume_options};
 use shoal_raft_objects::{FeatureLevel, ServiceSpec};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -61,6 +63,25 @@ pub(super) async fn require_levels(
 pub(super) fn service_warnings(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Slice<String> {
     let mut warnings = labels::service_warnings(spec);
     warnings.extend(shoal_node_core_schedule::cron::check_days(spec, None).err());
+    if let Some(container) = &spec.task_template.container_spec {
+        let config = Config {
+            labels: container.labels.clone().into(),
+            ..Config::default()
+        };
+        let mut targets = selinux::relabelled_binds(&config).unwrap_or_default();
+        for mount in container
+            .mounts
+            .iter()
+            .filter(|mount| mount.kind == MountType::Bind)
+        {
+            targets.remove(&binds::clean(&mount.target));
+        }
+        for target in targets.keys() {
+            warnings.push(format!(
+                "the label {SELINUX_RELABEL} has no effect on {target}: no bind has that target"
+            ));
+        }
+    }
     for key in [LOCAL_FIRST, PROXY_PROTOCOL] {
         let Some(value) = spec.labels.get(key) else {
             continue;
