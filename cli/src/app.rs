@@ -138,6 +138,7 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
     let target = match path[..] {
         // These must work while the context in use is missing or damaged.
         ["context" | "machine" | "rootless", _] if host.is_none() => target(matches, Some(Context::DEFAULT))?,
+        ["swarm", "up" | "probe"] if host.or(context).is_none() => target(matches, Some(Context::DEFAULT))?,
         _ => target(matches, context)?,
     };
     let mut client = Client::new(target)?.carrying(settings::headers());

@@ -14,6 +14,18 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
+/// For each `ssh -o` that carries a protocol. They notice a dead host, and undo settings that are meant for interactive logins.
+pub const SSH_OPTIONS: [&str; 6] = [
+    "ConnectTimeout=30",
+    "ServerAliveInterval=15",
+    "ServerAliveCountMax=8",
+    "RemoteCommand=none",
+    // It would write into the stream.
+    "PermitLocalCommand=no",
+    // Only one of several connections can have a forwarded port.
+    "ExitOnForwardFailure=no",
+];
+
 /// Both directions of a byte stream.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + ?Sized> Duplex for T {}
@@ -37,6 +49,21 @@ impl Connector {
     pub(crate) fn with_tls(self, config: ClientConfig) -> Connector {
         let tls = Some(Arc::new(config));
         Connector { tls, ..self }
+    }
+
+    /// ssh starts even if it cannot connect, so that failure shows only in the first request.
+    pub(crate) fn explain_first_failure(&self, error: Error) -> Error {
+        let (Target::Ssh { .. }, Error::Http(cause)) = (&self.target, &error) else {
+            return error;
+        };
+        Error::Connect {
+            target: self.target.to_string(),
+            source: io::Error::other(if cause.is_parse() {
+                "the response is not HTTP; the login must print nothing in a non-interactive shell"
+            } else {
+                "ssh ended without a response; if a cluster's node is down, name another with -H ssh://HOST"
+            }),
+        }
     }
 
     pub(crate) async fn open(&self) -> Result<Box<dyn Duplex>> {
@@ -105,7 +132,9 @@ struct Ssh {
 impl Ssh {
     fn open(destination: &str, port: Option<u16>, socket: Option<&str>) -> io::Result<Ssh> {
         let mut command = Command::new("ssh");
-        command.args(["-o", "ConnectTimeout=30", "-T"]);
+        command
+            .arg("-T")
+            .args(SSH_OPTIONS.into_iter().flat_map(|option| ["-o", option]));
         if let Some(port) = port {
             command.args(["-p", &port.to_string()]);
         }

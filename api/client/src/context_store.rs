@@ -130,7 +130,7 @@ impl Contexts {
         self.get(name)?.ok_or_else(|| {
             let folder = self.area("meta");
             Error::Target(format!(
-                "context {name:?}: context not found in {}",
+                "context {name:?}: context not found in {}; `shoal context use NAME` or --context selects another",
                 folder.display()
             ))
         })

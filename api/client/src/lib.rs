@@ -15,7 +15,7 @@ mod target;
 mod user_socket;
 mod users;
 
-pub use connect::Duplex;
+pub use connect::{Duplex, SSH_OPTIONS};
 pub use context::{context_in_use, resolve};
 pub use context_store::{Context, Contexts};
 pub use error::{Error, Result};

@@ -104,7 +104,8 @@ impl Client {
     pub async fn negotiate(&mut self) -> Result<HeaderMap> {
         let response = self
             .send(Method::HEAD, "/_ping", Body::Empty, HeaderMap::new())
-            .await?;
+            .await
+            .map_err(|error| self.connector.explain_first_failure(error))?;
         if let Some(theirs) = response
             .headers()
             .get("api-version")

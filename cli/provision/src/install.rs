@@ -13,7 +13,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 const RECEIVE: &str = r#"
 enter_scratch
-cat >part
+cat >part || die "fix: free some space in ${PWD%/*}"
 [ "$(sha256sum <part)" = "$2  -" ] || die "the copy has a wrong checksum"
 mv part "$1""#;
 

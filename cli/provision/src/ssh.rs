@@ -5,6 +5,7 @@
 //! passphrase, also where ssh cannot multiplex, and it stays below firewalls' rate limits.
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use shoal_api_client::SSH_OPTIONS;
 use shoal_node_core_provision::Destination;
 use std::io::{self, IsTerminal};
 use std::process::Stdio;
@@ -13,17 +14,16 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
-const OPTIONS: [&str; 6] = [
-    "ConnectTimeout=30",
-    "ServerAliveInterval=15",
-    "ServerAliveCountMax=8",
-    "RemoteCommand=none",
+const OPTIONS: [&str; 3] = [
+    // ssh's messages tell why a login failed.
+    "LogLevel=INFO",
     "ClearAllForwardings=yes",
     // A shared connection would keep the user's groups from before the installation.
     "ControlMaster=no",
 ];
 /// Includes the user's answers to ssh's prompts.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(300);
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(30);
 const OUTPUT_BYTES_MAX: usize = 1 << 30;
 const LOG_BYTES_MAX: usize = 16 << 10;
 
@@ -67,6 +67,18 @@ pub(crate) fn is_interactive() -> bool {
     io::stdin().is_terminal() || io::stderr().is_terminal() || std::env::var_os("SSH_ASKPASS").is_some()
 }
 
+/// Makes later connections log in anew, if the user's `ControlMaster` shares one. Its open sessions continue.
+pub(crate) async fn stop_sharing(destination: &Destination) {
+    let mut ssh = Command::new("ssh");
+    ssh.args(["-O", "stop"]).args(destination.ssh_args());
+    // It fails if nothing is shared.
+    let _ = timeout(
+        CONTROL_TIMEOUT,
+        ssh.stdin(Stdio::null()).kill_on_drop(true).output(),
+    )
+    .await;
+}
+
 /// Removes control characters, with which a host could drive the user's terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.trim().replace(|c: char| c.is_control() && c != '\n', "")
@@ -79,8 +91,9 @@ fn quote(word: &str) -> String {
 
 impl Session {
     pub async fn open(destination: &Destination) -> Result<Session> {
-        let options = OPTIONS
+        let options = SSH_OPTIONS
             .into_iter()
+            .chain(OPTIONS)
             .chain((!is_interactive()).then_some("BatchMode=yes"));
         let mut child = Command::new("ssh")
             .arg("-T")
@@ -104,12 +117,22 @@ impl Session {
             is_noisy: false,
         };
         let Ok(Ok(user)) = timeout(LOGIN_TIMEOUT, session.log_in()).await else {
-            bail!(login_failure(destination, &session.last_messages().await));
+            let output = printable(&String::from_utf8_lossy(&session.unread));
+            bail!(login_failure(
+                destination,
+                &session.last_messages().await,
+                &output
+            ));
         };
         let Ok(Ok(())) = timeout(LOGIN_TIMEOUT, session.become_root()).await else {
             let log = session.last_messages().await;
+            let rule = if log.contains("must have a tty") {
+                format!("Defaults:{user} !requiretty")
+            } else {
+                format!("{user} ALL=(ALL) NOPASSWD: ALL")
+            };
             bail!(
-                "could not become root with sudo: {}\nfix: log in as root, or allow sudo without a password or a terminal: put `{user} ALL=(ALL) NOPASSWD: ALL` into /etc/sudoers.d/shoal",
+                "could not become root with sudo: {}\nfix: log in as root, or allow sudo without a password or a terminal: put `{rule}` into /etc/sudoers.d/shoal",
                 log.lines().last().unwrap_or("no response")
             );
         };
@@ -233,11 +256,16 @@ impl Session {
     }
 }
 
-fn login_failure(destination: &Destination, log: &str) -> String {
+fn login_failure(destination: &Destination, log: &str, output: &str) -> String {
     let ssh = destination.ssh_command();
     let lines: Vec<&str> = log.lines().map(str::trim).collect();
     let last = lines[lines.len().saturating_sub(3)..].join("\n");
-    if log.contains("REMOTE HOST IDENTIFICATION HAS CHANGED") {
+    if let Some(line) = output.lines().last() {
+        format!(
+            "the login did not start a shell, and printed: {line}\nfix: name a user for whom `ssh USER@{} sh` works",
+            destination.host
+        )
+    } else if log.contains("REMOTE HOST IDENTIFICATION HAS CHANGED") {
         let generic = format!("ssh-keygen -R {}", destination.host);
         let remove = lines
             .iter()

@@ -2,7 +2,7 @@
 
 use super::plan::Plan;
 use crate::host::{Host, all};
-use crate::ssh::printable;
+use crate::ssh::{printable, stop_sharing};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use shoal_api_types::network::Examined;
@@ -120,6 +120,8 @@ impl Plan {
         if let Some(user) = &facts.user_without_access {
             let added = host.run(r#"gpasswd --add "$1" docker"#, &[user]).await;
             added.with_context(|| format!("could not add {user} to the group docker"))?;
+            // Only a new login has the group.
+            stop_sharing(&host.destination).await;
         }
         Ok(())
     }

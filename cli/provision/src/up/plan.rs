@@ -5,6 +5,7 @@ use crate::host::{Host, all};
 use crate::release::Release;
 use crate::ssh::printable;
 use anyhow::{Error, Result, anyhow, ensure};
+use shoal_api_types::swarm::Node;
 use shoal_node_core_doctor::Finding;
 use shoal_node_core_provision::up::roles::{self, Step};
 use shoal_node_core_provision::up::{Report, Server, Survey, addresses, checks, control_host};
@@ -79,18 +80,17 @@ impl Plan {
         &self.hosts[(0..self.hosts.len()).min_by_key(rank).unwrap_or(0)]
     }
 
-    /// The `ssh://` URLs of the named hosts, and those that earlier commands recorded for the cluster's nodes.
+    /// The `ssh://` URLs of the named hosts, and those that earlier commands recorded for the nodes that are not down.
     pub fn urls(&self) -> Vec<String> {
-        let recorded = self
-            .survey
-            .nodes
-            .iter()
-            .filter_map(|node| node.spec.annotations.labels.get(SSH_LABEL)?.parse().ok());
-        let named = self.hosts.iter().map(|host| host.destination.clone());
-        named
-            .chain(recorded)
-            .map(|destination| destination.url())
-            .collect()
+        let named = self.hosts.iter().map(|host| host.destination.url());
+        let up = self.survey.nodes.iter().filter(|node| !is_down(node));
+        named.chain(up.filter_map(recorded_url)).collect()
+    }
+
+    /// The recorded URLs of the nodes that are down.
+    pub fn down_urls(&self) -> Vec<String> {
+        let down = self.survey.nodes.iter().filter(|node| is_down(node));
+        down.filter_map(recorded_url).collect()
     }
 
     pub fn print(&self) {
@@ -155,6 +155,19 @@ impl Plan {
         };
         [daemon, group, membership].into_iter().flatten().collect()
     }
+}
+
+fn is_down(node: &Node) -> bool {
+    node.status.state != "ready"
+        || node
+            .manager_status
+            .as_ref()
+            .is_some_and(|status| status.reachability == "unreachable")
+}
+
+fn recorded_url(node: &Node) -> Option<String> {
+    let destination: Destination = node.spec.annotations.labels.get(SSH_LABEL)?.parse().ok()?;
+    Some(destination.url())
 }
 
 fn stop_at_errors(report: &Report) -> Result<()> {

@@ -17,6 +17,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 const CONTEXT: &str = "swarm";
+const DESCRIPTION: &str = "Shoal cluster";
 /// Includes the user's answers to ssh's prompts.
 const CONTEXT_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -79,6 +80,7 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
             &stored,
             text(m, "context"),
             &plan.urls(),
+            &plan.down_urls(),
             &plan.gateway().destination,
         )?;
         plan.print();
@@ -165,19 +167,28 @@ async fn phase<T>(state: &str, work: impl Future<Output = Result<T>>) -> Result<
     Err(Exit(code, format!("\n{message}\n{state}")).into())
 }
 
-/// Reuses a context that leads to one of `urls`, and never replaces another.
+/// Reuses a context that leads to one of `urls`, or moves this command's own off one of `down_urls`. It never replaces another.
 fn choose_context(
     stored: &[Context],
     requested: Option<&str>,
     urls: &[String],
+    down_urls: &[String],
     gateway: &Destination,
 ) -> Result<Context> {
     let find = |name: &str| stored.iter().find(|context| context.name == name);
     let usable = stored
         .iter()
-        .filter(|context| urls.contains(&context.host) && requested.is_none_or(|name| context.name == name));
+        .filter(|context| {
+            urls.contains(&context.host)
+                || (context.description == DESCRIPTION && down_urls.contains(&context.host))
+        })
+        .filter(|context| requested.is_none_or(|name| context.name == name));
     if let Some(context) = usable.min_by_key(|context| (!context.name.starts_with(CONTEXT), &context.name)) {
-        return Ok(context.clone());
+        let mut context = context.clone();
+        if !urls.contains(&context.host) {
+            context.host = gateway.url();
+        }
+        return Ok(context);
     }
     let mut name = requested.unwrap_or(CONTEXT).to_owned();
     for number in 2.. {
@@ -189,7 +200,7 @@ fn choose_context(
         );
         name = format!("{CONTEXT}-{number}");
     }
-    Ok(Context::new(&name, "Shoal cluster", &gateway.url()))
+    Ok(Context::new(&name, DESCRIPTION, &gateway.url()))
 }
 
 /// Why no Docker client can connect through this host, with the fix.
@@ -230,6 +241,7 @@ mod tests {
                 &stored,
                 requested,
                 &[format!("ssh://{host}")],
+                &[],
                 &host.parse().unwrap(),
             );
             context.map(|context| context.name).unwrap_or_default()
@@ -238,5 +250,15 @@ mod tests {
         assert_eq!(choose(None, "b"), "swarm-2");
         assert_eq!(choose(Some("prod"), "a"), "prod");
         assert_eq!(choose(Some("swarm"), "b"), "");
+    }
+
+    #[test]
+    fn only_the_commands_own_context_moves_off_a_node_that_is_down() {
+        for (description, name) in [(DESCRIPTION, "prod"), ("", "swarm")] {
+            let stored = [Context::new("prod", description, "ssh://a")];
+            let (up, down) = (["ssh://b".into()], ["ssh://a".into()]);
+            let context = choose_context(&stored, None, &up, &down, &"b".parse().unwrap()).unwrap();
+            assert_eq!((context.name.as_str(), context.host.as_str()), (name, "ssh://b"));
+        }
     }
 }

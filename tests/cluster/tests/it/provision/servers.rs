@@ -117,6 +117,12 @@ impl Servers {
         folder.join(file)
     }
 
+    /// Adds settings for all hosts to the laptop's ssh configuration. They override earlier ones.
+    pub fn configure_ssh(&self, lines: &str) {
+        let path = self.laptop.dir().join("ssh_config");
+        fs::write(&path, format!("{lines}\n{}", fs::read_to_string(&path).unwrap())).unwrap();
+    }
+
     /// A command in the laptop's home. Spaces separate its arguments.
     pub fn command(&self, program: impl AsRef<OsStr>, line: &str) -> Command {
         let home = self.laptop.dir();

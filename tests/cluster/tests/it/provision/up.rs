@@ -75,8 +75,46 @@ fn an_interrupted_command_is_finished_and_the_cluster_grows() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn the_context_works_with_ssh_settings_for_interactive_logins() {
+    let servers = Servers::new(1);
+    servers.release("target/package", "0.4.0", "");
+    let home = servers.laptop.dir();
+    servers.configure_ssh("ControlPath shared-%r");
+    // The user's open login, from before the group docker. It ends with its input.
+    let mut login = servers
+        .command("ssh", "-M admin@host1 cat")
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
+    eventually("the login is shared", TIMEOUT, || {
+        home.join("shared-admin").exists().then_some(())
+    });
+    servers.configure_ssh(
+        "RemoteCommand tmux\nRequestTTY force\nPermitLocalCommand yes\nLocalCommand echo title",
+    );
+    fs::create_dir(home.join(".docker")).unwrap();
+    fs::write(home.join(".docker/config.json"), r#"{"currentContext": "gone"}"#).unwrap();
+
+    servers.shoal("swarm up admin@host1");
+    // sshd has that port.
+    servers.configure_ssh("RemoteForward 2222 localhost:1\nExitOnForwardFailure yes");
+    assert_eq!(
+        servers.shoal("--context swarm node ls --format {{.Status}}"),
+        "Ready"
+    );
+    servers.refuses(
+        "-H ssh://host1:1 ps",
+        &["daemon at ssh://host1:1", "name another"],
+    );
+    assert_eq!(login.try_wait().unwrap(), None, "the user's login was closed");
+    login.wait().unwrap();
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn bad_hosts_and_packages_are_refused_before_any_change() {
     let servers = Servers::new(2);
+    servers.configure_ssh("LogLevel QUIET");
     let archive = servers.release("release", "0.4.0", "");
     let refuses = |host: &str, text: &str| {
         servers.refuses(
@@ -87,6 +125,11 @@ fn bad_hosts_and_packages_are_refused_before_any_change() {
     refuses("host2:1", "could not connect");
     refuses("nobody@host2", "could not log in");
     refuses("guest@host2", "could not become root with sudo");
+    servers.on(2, "echo 'Defaults:admin requiretty' >>/etc/sudoers; sed -i '/^guest/s|/bin/sh|/usr/sbin/nologin|' /etc/passwd");
+    servers.refuses(
+        "swarm up admin@host2 guest@host2",
+        &["Defaults:admin !requiretty", "and printed: This account"],
+    );
     refuses("admin@host1:2222", "it is the same host as host1");
     for (cause, text, remedy) in [
         ("hostname host1", "it has the same host name", "hostname host2"),
