@@ -1,4 +1,4 @@
-//! Starts or adopts the holder, replaces it when it fails, and reports on pasta.
+//! Starts or adopts the holder, replaces it when it fails, reports on pasta, and follows the host's address.
 
 use crate::namespaces;
 use crate::ports::Ports;
@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{self, AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use shoal_node_drivers_network::rootless::uplink;
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -36,7 +37,18 @@ struct State {
     /// The holder, if this daemon started it.
     child: Option<Child>,
     pasta_exits: u64,
+    /// The current target of `host-gateway`.
+    host_address: Option<IpAddr>,
     is_released: bool,
+}
+
+impl State {
+    fn set_host_address(&mut self, address: Option<IpAddr>) -> Result<()> {
+        uplink::write_rules(address)
+            .context("could not write the nftables rules between the containers and the host")?;
+        self.host_address = address;
+        Ok(())
+    }
 }
 
 impl Supervisor {
@@ -50,6 +62,7 @@ impl Supervisor {
             state: Mutex::default(),
             problem: Mutex::default(),
         });
+        this.state.lock().set_host_address(uplink::host_address())?;
         if is_new {
             let started = this.replace(&mut this.state.lock());
             started
@@ -119,6 +132,10 @@ impl Supervisor {
                 cause = pasta.last_exit,
                 "pasta exited and was restarted; containers must reopen their outgoing connections"
             );
+        }
+        let address = uplink::host_address();
+        if address != state.host_address {
+            state.set_host_address(address)?;
         }
         Ok(())
     }

@@ -260,10 +260,8 @@ impl NetworkTable {
             return self.inner.config.host_gateways.clone();
         }
         // A rootless daemon's bridge is not on the host.
-        if shoal_node_os::netns::is_detached()
-            && let Some(address) = shoal_node_drivers_network::rootless::uplink::host_address()
-        {
-            return vec![address];
+        if shoal_node_os::netns::is_detached() {
+            return vec![shoal_node_drivers_network::rootless::uplink::GATEWAY.into()];
         }
         let state = self.inner.state.lock();
         let bridge = state.networks.values().find(|n| n.record.name == "bridge");

@@ -95,6 +95,12 @@ impl Expressions {
         })
     }
 
+    /// Changes the destination address, and keeps the port.
+    pub fn redirect_to_address(self, address: IpAddr) -> Self {
+        self.load(PART_0, &octets(address))
+            .redirect(address.is_ipv6(), false)
+    }
+
     /// Goes to this port of this address instead.
     pub fn redirect_to(self, address: IpAddr, port: u16) -> Self {
         self.load(PART_0, &octets(address))

@@ -12,11 +12,11 @@ use crate::expression::{Direction, Expressions, Verdict};
 
 pub(crate) const PREROUTING: u32 = 0;
 const INPUT: u32 = 1;
-const FORWARD: u32 = 2;
+pub(crate) const FORWARD: u32 = 2;
 pub(crate) const OUTPUT: u32 = 3;
 const POSTROUTING: u32 = 4;
 /// Before the host's own table sends published ports of containers on.
-const BEFORE_DNAT: i32 = -101;
+pub(crate) const BEFORE_DNAT: i32 = -101;
 const BEFORE_FILTER: i32 = -10;
 const RAW: i32 = -300;
 pub(crate) const MANGLE: i32 = -150;

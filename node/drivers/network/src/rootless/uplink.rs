@@ -13,7 +13,7 @@ use crate::expression::{Direction, Expressions, Verdict};
 use crate::links::{self, UP, link_head, used};
 use crate::netlink::{Family, Request, Socket};
 use crate::netns::in_engine;
-use crate::overlay::ruleset::{Chain, MANGLE, OUTPUT, PREROUTING, Ruleset};
+use crate::overlay::ruleset::{BEFORE_DNAT, Chain, FORWARD, MANGLE, OUTPUT, PREROUTING, Ruleset};
 use crate::overlay::table::{FAMILY_NETDEV, Tables};
 use crate::overlay::{family, has_six, routes};
 use crate::tun;
@@ -23,9 +23,12 @@ pub const NAME: &str = "tap0";
 pub const RELAY_MARK: u32 = 0x5b00_0001;
 /// Of their connections and replies. Also the number of the routing table that delivers everything locally.
 const REPLY_MARK: u32 = 0x5b00_0002;
+/// Of connections to [`GATEWAY`].
+const GATEWAY_MARK: u32 = 0x5b00_0003;
 /// From the range that RFC 7335 reserves for use within a host.
 pub(crate) const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 6);
-const GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 5);
+/// Also `host-gateway`: connections to it are redirected to the host's current address.
+pub const GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 5);
 const ADDRESS6: Ipv6Addr = Ipv6Addr::new(0xfd73, 0x686f, 0x616c, 0, 0, 0, 0, 2);
 const GATEWAY6: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 /// pasta's maximum. It does not reassemble fragments.
@@ -48,12 +51,16 @@ pub fn addresses() -> impl Iterator<Item = (IpNet, IpAddr)> {
 pub fn host_address() -> Option<IpAddr> {
     let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     let by_route = socket.connect((GATEWAY, 9)).and_then(|()| socket.local_addr());
-    by_route.map(|local| local.ip()).ok().or_else(|| {
-        let all = used::addresses(&mut Socket::open_here(Family::Route).ok()?).ok()?;
-        all.into_iter()
-            .map(|(_, net)| net.addr())
-            .find(|ip| ip.is_ipv4() && !ip.is_loopback())
-    })
+    by_route
+        .map(|local| local.ip())
+        .ok()
+        .filter(|ip| !ip.is_loopback())
+        .or_else(|| {
+            let all = used::addresses(&mut Socket::open_here(Family::Route).ok()?).ok()?;
+            all.into_iter()
+                .map(|(_, net)| net.addr())
+                .find(|ip| ip.is_ipv4() && !ip.is_loopback())
+        })
 }
 
 /// Whether pasta has attached to the interface.
@@ -64,7 +71,7 @@ pub fn is_connected() -> Result<bool> {
         .is_some_and(|flags| flags & libc::IFF_LOWER_UP as u32 != 0))
 }
 
-/// Creates whatever is missing.
+/// Creates the interface and its routes, where they are missing.
 pub fn configure() -> Result<()> {
     in_engine(|| {
         let mut socket = Socket::open(Family::Route)?;
@@ -108,18 +115,51 @@ pub fn configure() -> Result<()> {
                 added?;
             }
         }
-        Tables::open(TABLE.into())?
-            .bring(Some(&mark_replies()), true, true)
-            .map(drop)
+        Ok(())
     })
 }
 
 /// Restores the interface and its rules. Does nothing on a node with root.
 pub fn repair() -> Result<()> {
     match shoal_node_os::netns::is_detached() {
-        true => configure().and_then(|()| guard_loopback()),
+        true => configure()
+            .and_then(|()| write_rules(host_address()))
+            .and_then(|()| guard_loopback()),
         false => Ok(()),
     }
+}
+
+/// Writes the rules for the relay's replies, and those that redirect [`GATEWAY`] to `host`.
+pub fn write_rules(host: Option<IpAddr>) -> Result<()> {
+    let for_gateway = Expressions::new()
+        .family(false)
+        .target_in(IpAddr::V4(GATEWAY).into());
+    let rule = match host {
+        Some(host) => for_gateway
+            .mark_connection_if_marked(0, GATEWAY_MARK)
+            .redirect_to_address(host),
+        None => for_gateway.verdict(Verdict::Drop),
+    }
+    .finish();
+    let mut ruleset = mark_replies();
+    for (name, hook) in [("host-gateway", PREROUTING), ("host-gateway-here", OUTPUT)] {
+        ruleset
+            .chains
+            .push(Chain::new(name, "nat", (hook, BEFORE_DNAT), vec![rule.clone()]));
+    }
+    // If a bridge's subnet contains the host's address, the bridge would accept these as connections to a published port.
+    let stray = Expressions::new()
+        .connection_marked(GATEWAY_MARK)
+        .direction(Direction::Original)
+        .leaves_not_by(NAME)
+        .verdict(Verdict::Drop)
+        .finish();
+    ruleset
+        .chains
+        .push(Chain::new("host-only", "filter", (FORWARD, MANGLE), vec![stray]));
+    Tables::open(TABLE.into())?
+        .bring(Some(&ruleset), true, true)
+        .map(drop)
 }
 
 /// Drops packets for loopback addresses, which Debian 12's pasta would deliver to the host's. Routing never sends any, but a

@@ -1,6 +1,7 @@
 use super::*;
 use crate::across_nodes::{has, words};
 use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::run_ok;
 use std::io::{Read, Write};
 use std::net::{Shutdown, UdpSocket};
 
@@ -78,11 +79,6 @@ fn containers_reach_the_hosts_address_but_not_its_loopback() {
         &host,
         &format!("run -d --name shared --network host {IMAGE} sleep 1000"),
     );
-    let hosts = ok(
-        &host,
-        &format!("run --rm --add-host gate:host-gateway {IMAGE} cat /etc/hosts"),
-    );
-    has(&hosts, &format!("{}\tgate", host.address));
     let _servers =
         host.within(|| ["0.0.0.0:9000", "127.0.0.1:9001"].map(|at| TcpListener::bind(at).unwrap()));
     let own = address(&host, 9000);
@@ -98,6 +94,36 @@ fn containers_reach_the_hosts_address_but_not_its_loopback() {
                 assert!(connect((ip, 9001).into()).is_none(), "{name} reached {ip}");
             }
         });
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn containers_that_start_offline_follow_the_hosts_addresses() {
+    let mut world = World::new();
+    let mut host = rootless_host(&mut world);
+    let ip = |host: &Host, line: &str| run_ok(host.command("ip").args(words(line)));
+    ip(&host, "link set eth0 addrgenmode none");
+    ip(&host, "address flush dev eth0");
+    start_with_container(&mut host, "--add-host gate:host-gateway");
+    ok(
+        &host,
+        &format!("run -d --name shared --network host {IMAGE} sleep 1000"),
+    );
+    let entry = ok(&host, "exec app grep -w gate /etc/hosts");
+    let gateway = entry.split_whitespace().next().unwrap();
+    let _server = host.within(|| TcpListener::bind("[::]:9000").unwrap());
+    let reaches = |name: &str, ip: &str| {
+        let to = SocketAddr::new(ip.parse().unwrap(), 9000);
+        in_network_of(&pid_of(&host, name), || {
+            eventually(&format!("{name} reaches {to}"), LIMIT, || connect(to))
+        });
+    };
+    for address in ["192.0.2.1/24", "192.0.2.2/24"] {
+        ip(&host, "address flush dev eth0");
+        ip(&host, &format!("address add {address} dev eth0"));
+        reaches("app", gateway);
+        reaches("shared", gateway);
     }
 }
 
