@@ -125,6 +125,9 @@ fn containers_that_start_offline_follow_the_hosts_addresses() {
         reaches("app", gateway);
         reaches("shared", gateway);
     }
+    ip(&host, "address add fe80::9/64 dev eth0 nodad");
+    ip(&host, "address add 2001:db8::9/64 dev eth0 nodad");
+    reaches("shared", "2001:db8::9");
 }
 
 #[test]
