@@ -39,6 +39,7 @@ impl Ports {
         self.owners
             .retain(|_, (since, _)| since.elapsed() < OWNER_AGE_MAX);
         let (mut former, mut errors) = (std::mem::take(&mut self.bound), Vec::new());
+        let lowest = settings.http_port.min(settings.https_port);
         for (port, scheme, flag) in wanted {
             match former.remove(&port).map_or_else(|| listen(port), |(_, socket)| Ok(socket)) {
                 Ok(socket) => drop(self.bound.insert(port, (scheme, socket))),
@@ -48,7 +49,7 @@ impl Ports {
                 )),
                 Err(Errno::ACCESS) => errors.push(format!(
                     "could not listen on port {port}: permission denied; on a rootless node, set the sysctl \
-                     net.ipv4.ip_unprivileged_port_start={port}, or choose another port with \"shoal ingress enable {flag}\""
+                     net.ipv4.ip_unprivileged_port_start={lowest}, or choose another port with \"shoal ingress enable {flag}\""
                 )),
                 Err(error) => errors.push(format!("could not listen on port {port}: {error}")),
             }
