@@ -9,6 +9,7 @@ use crate::terminal::confirm_if_interactive;
 use anyhow::{Result, anyhow, ensure};
 use clap::ArgMatches;
 use shoal_api_client::{Client, Context, Contexts, Error};
+use shoal_api_types::swarm::Node;
 use shoal_cli_platform::interruption;
 use shoal_cli_provision::Host;
 use shoal_cli_provision::up::{Options, Plan, probe};
@@ -109,17 +110,7 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
                 contexts.save(&context)?;
             }
             plan.probe_overlay(&ids).await?;
-            let nodes = plan.nodes().await?;
-            let managers = nodes.iter().filter(|node| node.manager_status.is_some()).count();
-            println!(
-                "\nThe cluster is ready. Nodes: {}, managers: {managers}.",
-                nodes.len()
-            );
-            if managers < 3 {
-                println!(
-                    "To survive the loss of a manager it needs three: name three hosts, with --managers 3."
-                );
-            }
+            println!("\n{}", summary(&plan.nodes().await?));
             let name = &context.name;
             if let Some(obstacle) = obstacle(plan.gateway()).await? {
                 eprintln!(
@@ -147,6 +138,29 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
         },
     )
     .await
+}
+
+fn summary(nodes: &[Node]) -> String {
+    let managers = nodes
+        .iter()
+        .filter_map(|node| Some((node, node.manager_status.as_ref()?)));
+    let count = managers.clone().count();
+    let mut lines = vec![format!(
+        "The cluster is ready. Nodes: {}, managers: {count}.",
+        nodes.len()
+    )];
+    if count < 3 {
+        lines.push(
+            "To survive the loss of a manager it needs three: name three hosts, with --managers 3.".into(),
+        );
+    }
+    lines.extend(managers.filter(|(_, status)| status.reachability == "unreachable").map(|(node, _)| {
+        format!(
+            "The manager {0:?} is unreachable, and no host took its place. If it is gone, run `shoal node demote {1}`, then name its replacement with --managers {2}.",
+            node.description.hostname, node.id, (count | 1).min(7)
+        )
+    }));
+    lines.join("\n")
 }
 
 /// Adds to an error or an interruption how things stand.
@@ -232,6 +246,18 @@ async fn is_absent(engine: &Client) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_summary_names_a_manager_that_is_counted_but_down() {
+        let mut nodes = vec![Node::default(); 3];
+        for node in &mut nodes {
+            node.manager_status.get_or_insert_default().reachability = "reachable".into();
+        }
+        assert_eq!(summary(&nodes), "The cluster is ready. Nodes: 3, managers: 3.");
+        nodes[1].id = "lost".into();
+        nodes[1].manager_status.as_mut().unwrap().reachability = "unreachable".into();
+        assert!(summary(&nodes).ends_with("demote lost`, then name its replacement with --managers 3."));
+    }
 
     #[test]
     fn another_clusters_context_is_never_replaced() {
