@@ -18,7 +18,7 @@ ssh-keygen -q -t ed25519 -N '' -f /root/key
 defer 'rm /root/key{,.pub}'
 cat >build/Dockerfile <<'END'
 FROM busybox AS first
-RUN --mount=type=cache,target=/c grep container_t /proc/self/attr/current && mkdir /c/d /d && echo a >/c/d/f && echo a >/d/f
+RUN --mount=type=cache,target=/c grep -q container_t /proc/self/attr/current && mkdir /c/d /d && echo a >/c/d/f && echo a >/d/f
 FROM first
 RUN --mount=type=cache,target=/c --mount=type=secret,id=s --mount=from=first,target=/first --mount=type=tmpfs,target=/t \
   echo b >>/c/d/f && touch /t/f && cat /run/secrets/s /first/d/f >>/d/f

@@ -309,7 +309,11 @@ impl PreparedMount {
                 };
                 // It was made with its IPC namespace, and takes no `context` later.
                 if let ("mqueue", Some(label)) = (fs.as_str(), &options.label) {
-                    shoal_node_os::selinux::set_label(&new, label)?;
+                    match shoal_node_os::selinux::set_label(&new, label) {
+                        // In a user namespace it belongs to the host's root. The container can run without it.
+                        Err(Errno::PERM) => {}
+                        set => set?,
+                    }
                 }
                 if options.copy_up {
                     // The image's files are read before the new mount hides them.
