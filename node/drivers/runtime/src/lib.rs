@@ -24,6 +24,7 @@ mod kernel;
 mod lookup;
 mod mask;
 mod mount_options;
+mod mount_tree;
 mod mounts;
 mod namespaces;
 mod passwd;

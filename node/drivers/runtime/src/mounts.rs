@@ -5,7 +5,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use oci_spec::runtime::Mount;
-use rustix::fs::{CWD, FileType, Mode, OFlags};
+use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, OpenTreeFlags};
 use shoal_node_os::root::{make_directory, make_file, open as open_in_root};
@@ -14,6 +14,7 @@ use crate::attributes::{self, Change};
 use crate::error::{Error, Result, doing, text};
 use crate::idmap::Mapping;
 use crate::mount_options::Options;
+use crate::mount_tree::{is_dir, tree_of};
 use crate::{content, copy_up, root, sys};
 
 /// A directory that every host has, for a short-lived mount in the container's namespace.
@@ -385,50 +386,6 @@ pub fn make(
 pub fn attach(from: BorrowedFd<'_>, target: BorrowedFd<'_>) -> Result<(), Errno> {
     let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
     rustix::mount::move_mount(from, "", target, "", flags)
-}
-
-/// A detached copy of the host's mount at `path`, and whether it is a directory. `/proc/PID/root/…` is a path inside
-/// the container of that process.
-pub fn tree_of(path: &Path, recursive: bool) -> Result<(OwnedFd, bool), Errno> {
-    let mut flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    if recursive {
-        flags |= OpenTreeFlags::AT_RECURSIVE;
-    }
-    if let Some((pid, inside)) = of_process(path) {
-        let tree = tree_inside(pid, inside, flags)?;
-        let is_dir = is_dir(&tree)?;
-        return Ok((tree, is_dir));
-    }
-    let tree = rustix::mount::open_tree(CWD, path, flags)?;
-    let is_dir = is_dir(&tree)?;
-    Ok((tree, is_dir))
-}
-
-fn of_process(path: &Path) -> Option<(u32, &Path)> {
-    let (pid, inside) = path.strip_prefix("/proc").ok()?.to_str()?.split_once("/root/")?;
-    Some((pid.parse().ok()?, Path::new(inside)))
-}
-
-/// Mounts of another namespace can be copied from within it only: this process, which has one thread, goes there and
-/// returns.
-fn tree_inside(pid: u32, inside: &Path, flags: OpenTreeFlags) -> Result<OwnedFd, Errno> {
-    let namespace = |path: &str| rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
-    let home = namespace("/proc/self/ns/mnt")?;
-    let theirs = namespace(&format!("/proc/{pid}/ns/mnt"))?;
-    sys::setns(theirs.as_fd(), libc::CLONE_NEWNS)?;
-    let copy = || {
-        let root = rustix::fs::open("/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
-        let found = open_in_root(root.as_fd(), inside, OFlags::PATH)?;
-        rustix::mount::open_tree(&found, "", flags | OpenTreeFlags::AT_EMPTY_PATH)
-    };
-    let tree = copy();
-    sys::setns(home.as_fd(), libc::CLONE_NEWNS)?;
-    tree
-}
-
-fn is_dir(tree: &OwnedFd) -> Result<bool, Errno> {
-    let stat = rustix::fs::fstat(tree)?;
-    Ok(FileType::from_raw_mode(stat.st_mode) == FileType::Directory)
 }
 
 /// Of the mount itself, and of all below it too.

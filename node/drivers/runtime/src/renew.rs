@@ -13,7 +13,7 @@ use shoal_node_os::root::open as open_in_root;
 
 use crate::attributes::{self, Change};
 use crate::error::{Error, Result, doing};
-use crate::{mounts, sys};
+use crate::{mount_tree, sys};
 
 /// Mounts the socket at `source` in place of a deleted one at `destination` in the container of `process` (a pidfd).
 /// Answers whether there was one. Works on a thread of its own, since it enters the container's mount namespace.
@@ -35,7 +35,7 @@ fn remount(
     destination: &Path,
     read_only: bool,
 ) -> Result<bool, Errno> {
-    let (tree, _) = mounts::tree_of(source, false)?;
+    let (tree, _) = mount_tree::tree_of(source, false)?;
     sys::unshare(libc::CLONE_FS)?;
     sys::setns(process, libc::CLONE_NEWNS)?;
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;

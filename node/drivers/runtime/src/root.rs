@@ -12,7 +12,7 @@ use shoal_node_os::{descriptor, tree};
 use crate::attributes::{self, Change};
 use crate::error::{Error, Result, doing};
 use crate::idmap::Mapping;
-use crate::{kernel, mounts, sys};
+use crate::{kernel, mount_tree, mounts, sys};
 
 /// What becomes `/`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Rootfs {
     pub fn detached(&self, label: Option<&str>) -> Result<OwnedFd> {
         let root = match self {
             Rootfs::Directory(path) => {
-                let tree = mounts::tree_of(path, true).map(|(tree, _)| tree);
+                let tree = mount_tree::tree_of(path, true).map(|(tree, _)| tree);
                 tree.and_then(|tree| {
                     match sys::mount_setattr(tree.as_fd(), true, 0, 0, libc::MS_PRIVATE) {
                         // Older kernels change it once it is attached.
@@ -319,7 +319,7 @@ pub(crate) fn mapped_overlay(
         };
         let mut names = Vec::with_capacity(lower.len());
         for (index, layer) in lower.iter().map(PathBuf::as_path).chain([own]).enumerate() {
-            let (tree, _) = mounts::tree_of(layer, false)?;
+            let (tree, _) = mount_tree::tree_of(layer, false)?;
             mapping.apply(tree.as_fd())?;
             let name = index.to_string();
             mounts::attach(tree.as_fd(), make(&name)?.as_fd())?;
@@ -343,7 +343,7 @@ pub(crate) fn mapped_overlay(
             MountFlags::empty(),
             Some(data.as_c_str()),
         )?;
-        mounts::tree_of(Path::new(&merged), false).map(|(tree, _)| tree)
+        mount_tree::tree_of(Path::new(&merged), false).map(|(tree, _)| tree)
     };
     let made = make();
     sys::setns(home.as_fd(), libc::CLONE_NEWNS)?;
