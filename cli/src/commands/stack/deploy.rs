@@ -2,7 +2,7 @@
 
 use super::lock::Lock;
 use super::project::Project;
-use super::{api, changes, files, images, manage, volumes, watch};
+use super::{api, changes, files, images, manage, selinux, volumes, watch};
 use crate::commands::image::args::auth;
 use crate::commands::ingress::routes;
 use crate::commands::service::stopping;
@@ -115,7 +115,8 @@ pub async fn load(s: &Session, m: &ArgMatches, project: &Project) -> Result<(Sta
             "invalid --data-node: no node has the host name {name}"
         );
     }
-    let (mut stack, findings) = translate(&project.document, &project.name, &cluster.nodes, project);
+    let (mut stack, mut findings) = translate(&project.document, &project.name, &cluster.nodes, project);
+    selinux::drop_unless_admin(s, &mut stack, &cluster, &mut findings).await?;
     report(m, &findings)?;
     stack.target = api::retry(async || volumes::target(s, m, &stack.name).await).await?;
     let (outbox, findings) = files::attach(s, m, project, &mut stack, &mut cluster).await?;

@@ -14,6 +14,7 @@ mod logs;
 mod manage;
 mod project;
 mod rollback;
+mod selinux;
 mod stopping;
 mod volumes;
 mod watch;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 pub(super) const DEPLOY: &str = "stack deploy --timeout 2m";
 
-/// `image` is the name of an image that others use.
+/// `image` is the name of an image that others use. A deployer's `label` is ignored.
 const APP: &str = r#"
 x-quick: &quick
   stop_signal: SIGKILL
@@ -23,6 +23,7 @@ services:
   reader:
     <<: *quick
     image: IMAGE
+    security_opt: ["label=disable"]
     command: sh -c "until cat /data/all; do sleep 0.2; done; exec sleep 999"
     volumes: ["data:/data"]
 volumes: {data: }
