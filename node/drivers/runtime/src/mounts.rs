@@ -15,7 +15,7 @@ use crate::error::{Error, Result, doing, text};
 use crate::idmap::Mapping;
 use crate::mount_options::Options;
 use crate::mount_tree::{is_dir, tree_of};
-use crate::{content, copy_up, root, sys};
+use crate::{content, copy_up, root};
 
 /// A directory that every host has, for a short-lived mount in the container's namespace.
 const SCRATCH: &str = "/proc";
