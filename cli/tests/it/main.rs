@@ -128,7 +128,7 @@ fn every_service_key_is_translated_or_refused() {
     collect_keys(&schema, &schema["properties"]["services"], "", &mut keys);
     let samples = json!([
         "other", 200, true, false, ["other"], {"other": "1"}, "20s", 20, "20m", "/other", 0.5, "host", "always", "global", "dnsrr", "udp",
-        "rollback", "start-first", "none", "service_healthy", "127.0.0.1", "tmpfs", "shared", "disabled", "cdi",
+        "rollback", "start-first", "none", "service_healthy", "127.0.0.1", "tmpfs", "shared", "disabled", "cdi", "z",
         ["other:1.1.1.1"], ["c 1:1 r"], ["/other"], ["node.id==a"], ["seccomp:unconfined"], ["80"], "fd00::5",
     ]);
     let leaves = keys
