@@ -67,7 +67,7 @@ pub(crate) fn is_interactive() -> bool {
     io::stdin().is_terminal() || io::stderr().is_terminal() || std::env::var_os("SSH_ASKPASS").is_some()
 }
 
-/// Makes later connections log in anew, if the user's `ControlMaster` shares one. Its open sessions continue.
+/// Makes later connections log in again, if the user's `ControlMaster` shares one. Its open sessions continue.
 pub(crate) async fn stop_sharing(destination: &Destination) {
     let mut ssh = Command::new("ssh");
     ssh.args(["-O", "stop"]).args(destination.ssh_args());

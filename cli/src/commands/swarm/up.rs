@@ -181,7 +181,7 @@ async fn phase<T>(state: &str, work: impl Future<Output = Result<T>>) -> Result<
     Err(Exit(code, format!("\n{message}\n{state}")).into())
 }
 
-/// Reuses a context that leads to one of `urls`, or moves this command's own off one of `down_urls`. It never replaces another.
+/// Reuses a context that points to one of `urls`, or moves this command's own off one of `down_urls`. It never replaces another.
 fn choose_context(
     stored: &[Context],
     requested: Option<&str>,
