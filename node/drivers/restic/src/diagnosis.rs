@@ -20,6 +20,8 @@ const DOWN: &str = "the target is unreachable or failing; check its address and 
 /// The first row with a matching phrase applies.
 #[rustfmt::skip]
 const CAUSES: &[(FailureKind, &str, &[&str])] = &[
+    (FailureKind::Restic, "the snapshot's SELinux labels do not suit this node; install restic 0.18 or later, which can skip them",
+        &[" security.selinux: "]),
     (FailureKind::Credentials, "the target denies access; check the credentials and their permissions",
         &["access denied", "access key", "signature we calculated", "token has expired", "provided token", "403 forbidden", "permission denied"]),
     (FailureKind::TargetFull, "the target or this node's disk is full; free some space",
@@ -164,6 +166,13 @@ mod tests {
             let ended = (1..20).find_map(|n| Some((diagnosis.read(line.as_bytes())?.kind, n)));
             assert_eq!(ended, Some((kind, count)), "{line}");
         }
+    }
+
+    #[test]
+    fn a_refused_label_is_not_blamed_on_the_credentials() {
+        let mut diagnosis = Diagnosis::default();
+        diagnosis.read(b"ignoring error for /f: xattr.LRemove /v/f security.selinux: permission denied");
+        assert_eq!(diagnosis.failure(Some(1)).kind, FailureKind::Restic);
     }
 
     #[test]

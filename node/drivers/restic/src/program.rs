@@ -69,15 +69,19 @@ impl Restic {
     }
 }
 
+pub(crate) fn is_at_least(version: &str, oldest: [u32; 3]) -> bool {
+    version
+        .split(|c: char| !c.is_ascii_digit())
+        .map_while(|number| number.parse::<u32>().ok())
+        .ge(oldest)
+}
+
 fn check_version(output: &str) -> Result<String> {
     let word = output
         .strip_prefix("restic ")
         .and_then(|rest| rest.split_whitespace().next());
     let version: String = word.unwrap_or("of an unknown version").chars().take(40).collect();
-    let numbers = version
-        .split(|c: char| !c.is_ascii_digit())
-        .map_while(|number| number.parse::<u32>().ok());
-    match numbers.ge(OLDEST) {
+    match is_at_least(&version, OLDEST) {
         true => Ok(version),
         false => Err(JobError::new(
             FailureKind::Restic,

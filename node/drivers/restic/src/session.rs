@@ -2,6 +2,7 @@
 
 use crate::diagnosis::{LOCKED, NO_REPOSITORY};
 use crate::process::{Exit, Process, local};
+use crate::program::is_at_least;
 use crate::{Restic, Result, snapshot};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
@@ -21,9 +22,12 @@ const IDS_MAX: usize = 1000;
 const LOCKS_MAX: usize = 8;
 /// After this, restic removes a lock without looking for its process.
 const LOCK_LIFETIME: Duration = Duration::from_secs(30 * 60);
+/// The first release with `--exclude-xattr`.
+const EXCLUDES_XATTRS: [u32; 3] = [0, 18, 0];
 
 pub struct Session {
     restic: Restic,
+    version: String,
     repository: Repository,
     scratch: Arc<TempDir>,
 }
@@ -39,12 +43,13 @@ impl Session {
                 "a target must be a directory, or S3 with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
             return Err(JobError::new(FailureKind::Config, message));
         }
-        restic.version().await?;
+        let version = restic.version().await?;
         let scratch = restic.scratch()?;
         let written = tokio::fs::write(scratch.path().join(CA_FILE), &credentials.ca_certificate).await;
         written.map_err(local("write the CA certificate"))?;
         Ok(Self {
             restic: restic.clone(),
+            version,
             repository: repository.clone(),
             scratch,
         })
@@ -112,8 +117,13 @@ impl Session {
 
     /// Restores the contents of a snapshot's directory, but not its own owner and mode.
     pub async fn restore(&self, snapshot: &str, directory: &str, target: &Path) -> Result<()> {
-        let mut command = self.reading(&["restore", "--sparse", "--target"]);
+        let mut command = self.reading(&["restore", "--sparse"]);
+        // Each host assigns its own labels. SELinux refuses to remove one, or to set one that its policy lacks.
+        if is_at_least(&self.version, EXCLUDES_XATTRS) {
+            command.arg("--exclude-xattr=security.selinux");
+        }
         command
+            .arg("--target")
             .arg(target)
             .arg("--")
             .arg(format!("{snapshot}:/{directory}"));

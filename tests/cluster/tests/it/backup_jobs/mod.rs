@@ -181,3 +181,32 @@ fn volumes_and_dumps_are_restored_whole_or_not_at_all() {
     node.fails(restore(false), Value::Null, "not-empty", "--force");
     assert!(!node.host.log().contains(PASSWORD));
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_restore_omits_the_selinux_labels_of_another_host() {
+    const LABEL: &str = "system_u:object_r:etc_t:s0";
+    let mut world = World::new();
+    let node = Node::start(&mut world);
+    let out = world.dir().join("out");
+    node.run(backup());
+    run_ok(node.stock_restic(&["restore", "latest", "--target"]).arg(&out));
+    let python = |script: String| run_ok(node.host.command("python3").args(["-c", &script]));
+    python(format!(
+        "import os; os.chdir({out:?}); os.setxattr('data/file', 'user.a', b'kept'); \
+         os.setxattr('data/file', 'security.selinux', b'{LABEL}')"
+    ));
+    run_ok(
+        node.stock_restic(&["backup", "--tag=volume=data,files=4", "."])
+            .current_dir(&out),
+    );
+
+    node.run(restore(false));
+    let copy = node
+        .host
+        .docker_ok(&["volume", "inspect", "-f", "{{.Mountpoint}}/file", "copy"]);
+    let values = python(format!(
+        "import os; print([os.getxattr({copy:?}, name) for name in os.listxattr({copy:?})])"
+    ));
+    assert!(values.contains("kept") && !values.contains(LABEL), "{values}");
+}
