@@ -37,7 +37,7 @@ pub struct Host {
     /// The lowest `oom_score_adj` that the daemon may give a process.
     pub oom_score_adj_min: i64,
     pub seccomp: bool,
-    /// The kernel confines by AppArmor; and containers get our default profile.
+    /// The kernel confines by AppArmor; and containers get our default profile, which only root can load.
     pub apparmor: bool,
     pub apparmor_default: bool,
 }
@@ -55,7 +55,7 @@ impl Host {
         let apparmor = apparmor::is_enabled();
         Ok(Host {
             apparmor,
-            apparmor_default: apparmor && load_apparmor_profile(exec_root),
+            apparmor_default: apparmor && !rootless && load_apparmor_profile(exec_root),
             in_userns: userns::is_inside(),
             restrictions: rootless.then(|| crate::restrictions::read(hierarchy)),
             oom_score_adj_min: oom_score_adj_min(),
