@@ -88,6 +88,17 @@ pub struct TaskStatus {
     /// The task ended by a fault of its node, such as a full disk or an expired lease. Only set with a terminal state.
     #[serde(skip_serializing_if = "is_default")]
     pub node_fault: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub fetched: Option<Box<Fetched>>,
+}
+
+/// How a node's fetch for [`Task::next`] ended. Needs `FeatureLevel::V7`.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Fetched {
+    /// The `meta.version` of that task.
+    pub version: u64,
+    pub error: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -153,6 +164,10 @@ pub struct Task {
     /// `Service::image` when the task was made.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<Arc<ServiceImage>>,
+    /// Only in the node's copy, during an update: the spec and image of its successor, for the node to fetch ahead. Its
+    /// `meta.version` is the service's, so a resumed update asks again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<Arc<Task>>,
     pub status: TaskStatus,
     /// Written by managers only; monotonic like the observed state.
     pub desired: TaskState,

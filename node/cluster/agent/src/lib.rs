@@ -16,6 +16,7 @@ mod agent;
 mod attachments;
 mod data_path;
 mod executor;
+mod fetch_ahead;
 mod image_source;
 mod ingress;
 mod leases;

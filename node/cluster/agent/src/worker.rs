@@ -1,6 +1,7 @@
 //! The tasks of this node: who is assigned, a runner for each.
 
 use crate::executor::SecretsAndConfigs;
+use crate::fetch_ahead;
 use crate::runner::{Runner, Shared, Wanted};
 use crate::saved_tasks::SavedTasks;
 use parking_lot::Mutex;
@@ -180,7 +181,9 @@ impl Worker {
         let secrets_and_configs = secrets_and_configs(&tables);
         if let Some(entry) = tables.entries.get(&task.id) {
             let status = entry.status.lock().clone();
-            if status.state > task.status.state {
+            if status.state > task.status.state
+                || (task.next.is_some() && status.fetched != task.status.fetched)
+            {
                 self.shared.reporter.report(&task.id, &status);
             }
             entry.wanted.send_modify(|wanted| {
@@ -215,8 +218,10 @@ impl Worker {
         drop(tables);
         let worker = self.clone();
         self.runners.spawn(async move {
+            let (wanted, status) = (runner.wanted.clone(), runner.status.clone());
             tokio::select! {
                 () = worker.stop.cancelled() => return,
+                never = fetch_ahead::run(&worker.shared, wanted, &status) => match never {},
                 () = runner.run() => {}
             }
             let entry = worker.tables.lock().entries.remove(&id);
@@ -315,6 +320,7 @@ impl Worker {
 /// Without credentials: they come again with the orders, and do not lie on this disk.
 fn without_credentials(task: &Task) -> Task {
     let mut task = task.clone();
+    task.next = None;
     if task.spec.pull_auth().is_some() {
         Arc::make_mut(&mut task.spec).set_pull_auth(None);
     }

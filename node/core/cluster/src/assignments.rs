@@ -50,7 +50,11 @@ pub fn renew(view: &State, node: &NodeId, set: &mut Set, touched: &Touched, seen
         let told = set.network_entries.get(&format!("e/{id}")).map(Arc::as_ref);
         matches!(told, Some(NetworkEntry::Endpoint(told)) if told.node == *node)
     };
-    let own = touched.nodes.contains(node) || touched.tasks.iter().any(|id| is_own(id) || was_own(id));
+    // An update asks the node to fetch ahead.
+    let is_updated = |task: &Arc<Task>| touched.services.contains(&task.service_id);
+    let own = touched.nodes.contains(node)
+        || (!touched.services.is_empty() && set.tasks.values().any(is_updated))
+        || touched.tasks.iter().any(|id| is_own(id) || was_own(id));
     if touched.whole || (own && Visible::of(view, node) != set.visible) {
         let whole = of_node(view, node);
         let changes = whole.since(set);
@@ -100,7 +104,8 @@ fn tasks_of_node(view: &State, node: &NodeId) -> Set {
                 set.configs.extend(view.config(&id).map(|c| (id, c.clone())));
             }
         }
-        let sent = crate::images::for_agent(view, with_log_driver(view, held_back(task)));
+        let sent = held_back(&crate::images::ahead::with_order(view, task.clone()));
+        let sent = crate::images::for_agent(view, with_log_driver(view, sent));
         set.tasks
             .insert(task.id.clone(), crate::moves::with_early_probes(sent));
     }
@@ -152,7 +157,11 @@ impl Set {
         changes.extend(newer(&before.secrets, &self.secrets, |s| s.meta).map(Change::Secret));
         changes.extend(newer(&before.configs, &self.configs, |c| c.meta).map(Change::Config));
         for (id, task) in &self.tasks {
-            if before.tasks.get(id).is_none_or(|old| old.desired != task.desired) {
+            if before
+                .tasks
+                .get(id)
+                .is_none_or(|old| old.desired != task.desired || old.next != task.next)
+            {
                 changes.push(Change::Task(task.clone()));
             }
         }

@@ -1,6 +1,7 @@
 //! Whose assignments a change may touch, so that a manager looks again for those nodes only.
 
 use crate::http;
+use crate::images::ahead;
 use crate::network_entries::{endpoint, health};
 use crate::task::{is_desired, is_over, occupies};
 use shoal_raft_objects::{Event, NetworkId, Node, NodeId, Object, ServiceId, Task, TaskId};
@@ -91,7 +92,7 @@ pub fn of(view: &State, event: &Event) -> Concern {
     let with_orders = crate::standby::concerned_nodes(view, event);
     let mut topics: Vec<_> = with_orders.into_iter().map(Topic::Node).collect();
     let subject = match (event.old(), event.object()) {
-        (Some(Object::Node(old)), Object::Node(new)) if old.manager != new.manager => return Concern::All,
+        (Some(Object::Node(old)), Object::Node(new)) if !same_manager(old, new) => return Concern::All,
         (old, Object::Node(node)) => {
             topics.push(Topic::Node(node.id.clone()));
             if !matches!(old, Some(Object::Node(old)) if same_peer(old, node)) {
@@ -118,6 +119,11 @@ pub fn of(view: &State, event: &Event) -> Concern {
         }
         (old, Object::Service(service)) => {
             if let Some(Object::Service(old)) = old {
+                topics.extend(
+                    ahead::concerned_nodes(view, old, service)
+                        .into_iter()
+                        .map(Topic::Node),
+                );
                 topics.extend(old.networks().map(Topic::Network));
                 topics.extend(old.http.as_ref().map(|_| Topic::Ingress));
             }
@@ -166,6 +172,12 @@ pub fn is_awaited(event: &Event) -> bool {
         Object::Service(service) => deleted && !service.endpoint.virtual_ips.is_empty(),
         _ => false,
     }
+}
+
+/// The managers' feature levels decide whether nodes fetch ahead.
+fn same_manager(old: &Node, new: &Node) -> bool {
+    old.manager == new.manager
+        && (new.manager.is_none() || old.description.feature_level() == new.description.feature_level())
 }
 
 /// Other nodes know the node as they did.

@@ -186,7 +186,8 @@ fn update_note(state: &State, service: &Service, slot: &Slot) -> Option<String> 
     let task = slot
         .wanted()
         .find(|task| is_dirty(service, task, state.node(&task.node_id).map(|node| &**node)))?;
-    let reason = update::postponement(state, service, slot)?;
+    let reason =
+        update::postponement(state, service, slot).or_else(|| update::awaited_fetch(state, service, slot))?;
     Some(format!(
         "The update of {} waits: {reason}.",
         replica_name(state, task)

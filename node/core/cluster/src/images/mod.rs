@@ -1,6 +1,7 @@
 //! One version of a service is one image: which nodes are queried for a name, what it resolves to, which images nodes must
 //! keep, and how the result is shown. The manager sends the queries.
 
+pub(crate) mod ahead;
 mod describe;
 mod needed;
 mod resolve;
@@ -123,9 +124,13 @@ pub fn tasks_to_adopt<'a>(state: &'a State, service: &'a Service) -> Vec<(&'a Ar
 
 /// Whether the node is known to have the task's image.
 pub(crate) fn is_held(task: &Task, node: &Node) -> bool {
-    match task.image.as_deref().and_then(ServiceImage::resolved) {
+    holds(node, &task.spec, task.image.as_deref())
+}
+
+fn holds(node: &Node, spec: &TaskSpec, image: Option<&ServiceImage>) -> bool {
+    match image.and_then(ServiceImage::resolved) {
         Some(image) => image.references().any(|reference| node.holds_image(reference)),
-        None => node.holds_image(image_of(&task.spec)),
+        None => node.holds_image(image_of(spec)),
     }
 }
 

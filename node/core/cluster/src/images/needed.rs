@@ -19,7 +19,7 @@ pub fn needed_by_services(state: &State, images: &[String]) -> Vec<String> {
     needed.among(images)
 }
 
-/// Those of `images` that a task on `node` is to run, now or after a promotion.
+/// Those of `images` that a task on `node` is to run, now, after an update or after a promotion.
 pub fn needed_by_node(state: &State, node: &NodeId, images: &[String]) -> Vec<String> {
     let mut needed = Needed::default();
     for task in state
@@ -27,6 +27,9 @@ pub fn needed_by_node(state: &State, node: &NodeId, images: &[String]) -> Vec<St
         .filter(|task| is_desired(task) && !is_over(task))
     {
         needed.add(&task.spec, task.image.as_deref());
+        if let Some(service) = super::ahead::ordered(state, task) {
+            needed.add(&service.spec.task_template, service.image.as_deref());
+        }
     }
     for task in state
         .standbys_of_node(node)

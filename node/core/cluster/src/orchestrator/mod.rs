@@ -8,7 +8,7 @@
 pub(crate) mod cron;
 pub mod depends;
 mod dirty;
-mod global;
+pub(crate) mod global;
 pub(crate) mod growth;
 mod job;
 pub mod rebalance;

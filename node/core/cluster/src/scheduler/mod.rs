@@ -13,6 +13,7 @@ mod fleet;
 pub(crate) mod rebalance;
 mod retry;
 mod spread;
+mod successor;
 
 pub use failures::Failures;
 pub use fleet::{Fleet, Load};
@@ -179,6 +180,9 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
     if binding.nodes.is_empty() {
         return refuse(draft, task, &Reasons::new(&format!("{binding}{advice}"), ""));
     }
+    if binding.nodes.len() > 1 && successor::place(draft, memory, task, |node| binding.allows(node)) {
+        return;
+    }
     let mut pipeline = Pipeline::new(task);
     let admitted = binding
         .nodes
@@ -205,10 +209,18 @@ fn place_free(
     let Some(first) = tasks.first() else {
         return;
     };
+    let excluded = volumes::excluded(draft.state(), first);
+    let allows = |node: &Node| !excluded.contains_key(&node.id);
+    let tasks: Vec<_> = tasks
+        .iter()
+        .filter(|task| !successor::place(draft, memory, task, allows))
+        .collect();
+    if tasks.is_empty() {
+        return;
+    }
     let mut pipeline = Pipeline::new(first);
     let mut tree = Tree::new(first);
     let volumes = volumes::preferred(draft.state(), first);
-    let excluded = volumes::excluded(draft.state(), first);
     let (mut admitted, mut ideal) = (Vec::new(), 0);
     for node in memory
         .fleet
@@ -217,7 +229,7 @@ fn place_free(
     {
         let load = memory.fleet.load(&node.id);
         tree.count(node, load.of_service(service));
-        if !excluded.contains_key(&node.id) && pipeline.admits(node, load) {
+        if allows(node) && pipeline.admits(node, load) {
             let candidate = candidate(memory, first, &volumes, retry, node);
             ideal += usize::from(candidate.is_ideal());
             admitted.push((node, candidate));

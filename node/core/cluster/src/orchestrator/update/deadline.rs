@@ -38,6 +38,6 @@ pub(super) fn explain(state: &State, service: &Service, overdue: &Task) -> Strin
 }
 
 /// An earlier build may have stored any value under the label.
-fn limit(service: &Service) -> Duration {
+pub(super) fn limit(service: &Service) -> Duration {
     progress_deadline(&service.spec).unwrap_or(start::DEADLINE_DEFAULT)
 }

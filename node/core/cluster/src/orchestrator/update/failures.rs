@@ -1,6 +1,6 @@
 //! Tasks of an update that end within the monitor time count against it.
 
-use super::policy::{FailureAction, UpdatePolicy};
+use super::policy::UpdatePolicy;
 use super::status::{self, Cause};
 use crate::orchestrator::Scene;
 use crate::task::{is_over, is_wanted};
@@ -20,8 +20,7 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
     let mut service = service.clone();
     let counts = service.update_status.get_or_insert_default();
     counts.failures += failed.len() as u64;
-    let ratio = counts.failures as f32 / counts.slots.max(1) as f32;
-    let stops = ratio > policy.failure_ratio_max && policy.on_failure != FailureAction::Continue;
+    let stops = policy.stops_at(counts.failures, counts.slots);
     if stops {
         status::stop(
             &mut service,

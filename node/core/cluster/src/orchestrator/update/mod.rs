@@ -7,22 +7,27 @@
 mod blocked;
 mod deadline;
 mod failures;
+mod fetches;
 mod policy;
 mod postponed;
 mod status;
 
 pub(crate) use deadline::progress_deadline;
 pub(crate) use failures::stops_on_failures;
+pub(crate) use fetches::awaited_fetch;
 pub(crate) use postponed::postponement;
 pub(crate) use status::{is_paused, is_under_way};
 
 use super::slot::Slot;
 use super::{Scene, current, rebalance, succession};
+use crate::node_loss;
 use crate::step::earliest;
 use crate::task::{self, is_over, shut_down};
+use fetches::Fetches;
 use policy::UpdatePolicy;
 use shoal_node_core_host::task::addresses::has_fixed;
 use shoal_raft_objects::{NodeId, Service, StopReason, Task, TaskState, Time};
+use shoal_raft_store::State;
 use status::Cause;
 use std::sync::Arc;
 
@@ -64,12 +69,10 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     if is_paused(service) {
         return progress.wake_at;
     }
-    if let Some(task) = progress.overdue.filter(|_| is_under_way(service)) {
+    if let Some(task) = progress.overdue.take().filter(|_| is_under_way(service)) {
         // Neither the ratio nor "continue" applies: going on would stop running tasks for others that cannot start.
         let cause = Cause::Deadline(deadline::explain(scene.draft.state(), service, &task));
-        let mut stopped = service.clone();
-        status::stop(&mut stopped, policy.on_failure, cause, scene.wall());
-        scene.draft.update_service(stopped);
+        stop(scene, service, &policy, cause);
         return None;
     }
     let left = dirty.len() + progress.unfinished;
@@ -79,7 +82,26 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     } else if left == 0 && !progress.monitoring {
         status::complete(scene, service);
     }
-    for (slot, new) in blocked::by_old_tasks(scene.draft.state(), slots, refused) {
+    let (state, service) = (scene.draft.state(), &*current(scene, service));
+    let mut fetches = Fetches::default();
+    let mut blocked = blocked::by_old_tasks(state, slots, refused);
+    blocked.retain(|(slot, _)| !fetches.delays(state, service, slot));
+    dirty.retain(|slot| {
+        let overlaps = || policy.start_first && overlapping(state, service, slot).is_some();
+        postponement(state, service, slot).is_none() && (overlaps() || !fetches.delays(state, service, slot))
+    });
+    // A stalled node stops the update only after the others have had their turn.
+    let overdue = fetches
+        .overdue(service)
+        .filter(|(at, _)| dirty.is_empty() && !progress.awaits(*at, scene.now()));
+    if let Some(cause) = fetches
+        .failure(service, &policy)
+        .or(overdue.map(|(_, cause)| cause))
+    {
+        stop(scene, service, &policy, cause);
+        return None;
+    }
+    for (slot, new) in blocked {
         if scene.draft.is_full() {
             break;
         }
@@ -87,7 +109,6 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         replace(scene, service, slot, false);
         shut_down(scene.draft, &new, TaskState::Remove, StopReason::Updated);
     }
-    dirty.retain(|slot| postponement(scene.draft.state(), service, slot).is_none());
     // What does not run loses nothing by being replaced first.
     dirty.sort_by_key(|slot| (slot.is_running(), slot.number));
     for slot in dirty
@@ -100,6 +121,12 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         replace(scene, service, slot, policy.start_first);
     }
     progress.wake_at
+}
+
+fn stop(scene: &mut Scene<'_, '_>, service: &Service, policy: &UpdatePolicy, cause: Cause) {
+    let mut stopped = service.clone();
+    status::stop(&mut stopped, policy.on_failure, cause, scene.wall());
+    scene.draft.update_service(stopped);
 }
 
 /// How long a new task of the service is watched for failure.
@@ -191,6 +218,18 @@ fn retire_others(scene: &mut Scene<'_, '_>, slot: &Slot, new: &Task) {
     }
 }
 
+/// The old task, if it can be left running beside its successor.
+fn overlapping<'a>(state: &State, service: &Service, slot: &'a Slot) -> Option<&'a Arc<Task>> {
+    let running = slot.wanted().find(|task| task.status.state == TaskState::Running);
+    running.filter(|old| {
+        !has_fixed(&old.spec)
+            && !has_fixed(&service.spec.task_template)
+            && old.lease.is_none()
+            && node_loss::Policy::of(&service.spec).lease().is_none()
+            && !crate::volumes::is_exclusive(state, old)
+    })
+}
+
 fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, start_first: bool) {
     let node = if slot.number == 0 {
         slot.node.clone()
@@ -199,16 +238,7 @@ fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, start_firs
     };
     let mut new = task::new(service, slot.number, node, scene.wall(), scene.ids);
     new.by_update = true;
-    // Only what runs can be left running meanwhile.
-    let running = slot.wanted().find(|task| task.status.state == TaskState::Running);
-    let may_overlap = |old: &Task| {
-        !has_fixed(&old.spec)
-            && !has_fixed(&new.spec)
-            && old.lease.is_none()
-            && new.lease.is_none()
-            && !crate::volumes::is_exclusive(scene.draft.state(), old)
-    };
-    if let Some(running) = running.filter(|old| start_first && may_overlap(old)) {
+    if start_first && let Some(running) = overlapping(scene.draft.state(), service, slot) {
         // What an update before this one had begun is not waited for: two at a time, never three.
         for old in slot.wanted().filter(|old| old.id != running.id) {
             shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);

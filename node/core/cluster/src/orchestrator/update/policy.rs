@@ -64,6 +64,12 @@ impl UpdatePolicy {
         }
     }
 
+    /// Whether so many failures among so many slots stop the update.
+    pub fn stops_at(&self, failures: u64, slots: u64) -> bool {
+        failures as f32 / slots.max(1) as f32 > self.failure_ratio_max
+            && self.on_failure != FailureAction::Continue
+    }
+
     /// The old task runs until the new one has run for the monitor time. If the new one fails, the old one never stopped.
     pub fn keeps_old(&self) -> bool {
         self.start_first && self.on_failure != FailureAction::Continue

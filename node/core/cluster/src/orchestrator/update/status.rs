@@ -6,12 +6,15 @@ use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, ServiceSpec, TaskId, Time, UpdateStatus};
 
 const DEADLINE: &str = "the progress deadline";
+const FETCH: &str = "failure to fetch the image";
 
 /// Why an update stops.
 pub(super) enum Cause {
     TaskEnded(TaskId),
     /// With what the task waits for.
     Deadline(String),
+    /// With the node and its error.
+    Fetch(String),
 }
 
 pub(crate) fn is_under_way(service: &Service) -> bool {
@@ -68,11 +71,15 @@ pub(super) fn complete(scene: &mut Scene<'_, '_>, service: &Service) {
     let mut service = service.clone();
     let status = service.update_status.get_or_insert_default();
     (status.state, status.message) = match status.state {
-        // A failed task keeps its error. One that only waited has none, so the cause stays here.
-        UpdateState::RollbackStarted if status.message.contains(DEADLINE) => (
-            UpdateState::RollbackCompleted,
-            format!("rollback completed: {}", status.message),
-        ),
+        // A failed task keeps its error. No task shows these causes, so they stay here.
+        UpdateState::RollbackStarted
+            if status.message.contains(DEADLINE) || status.message.contains(FETCH) =>
+        {
+            (
+                UpdateState::RollbackCompleted,
+                format!("rollback completed: {}", status.message),
+            )
+        }
         UpdateState::RollbackStarted => (UpdateState::RollbackCompleted, "rollback completed".into()),
         _ => (UpdateState::Completed, "update completed".into()),
     };
@@ -85,6 +92,7 @@ pub(super) fn stop(service: &mut Service, action: FailureAction, cause: Cause, w
     let due_to = match cause {
         Cause::TaskEnded(task) => format!("due to failure or early termination of task {task}"),
         Cause::Deadline(why) => format!("due to {DEADLINE}: {why}"),
+        Cause::Fetch(why) => format!("due to {FETCH} on {why}"),
     };
     let status = service.update_status.get_or_insert_default();
     // After a scaling in mid-update the previous spec makes the failing tasks too.

@@ -1,0 +1,116 @@
+//! Fetching ahead: during an update, each node that runs an old task gets the new image before that task's turn.
+//!
+//! The order is not stored. Every manager derives it from the state and sends it with the old task, whose status brings the
+//! result back.
+
+use super::{differs, holds};
+use crate::orchestrator::{global, update};
+use crate::scheduler::filter::disk;
+use crate::task::is_wanted;
+use shoal_raft_objects::{
+    Availability, FeatureLevel, Node, NodeId, Service, ServiceImage, Task, TaskState, image_of,
+};
+use shoal_raft_store::State;
+use std::sync::Arc;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fetch<'a> {
+    Running,
+    Done,
+    Failed(&'a str),
+}
+
+/// Whether the service is being updated to another image than that of `old`.
+fn changes_image(service: &Service, old: &Task) -> bool {
+    if old.spec_version == service.spec_version || service.spec.mode.is_job() || update::is_paused(service) {
+        return false;
+    }
+    match service.image.as_deref() {
+        Some(ServiceImage::Pending) => false,
+        Some(ServiceImage::Missing(_)) => true,
+        image => {
+            image_of(&service.spec.task_template) != image_of(&old.spec)
+                || differs(image, old.image.as_deref())
+        }
+    }
+}
+
+/// The node of `old`, if it can fetch the service's new image and may run it. No other node receives the new login.
+pub(crate) fn node<'a>(state: &'a State, service: &Service, old: &Task) -> Option<&'a Arc<Node>> {
+    if !changes_image(service, old) {
+        return None;
+    }
+    state.node(&old.node_id).filter(|node| {
+        node.description.feature_level() >= FeatureLevel::V7
+            && state.managers_support(FeatureLevel::V7)
+            && node.spec.availability == Availability::Active
+            && disk::fault(node).is_none()
+            && global::qualifies(service, node)
+    })
+}
+
+/// A task that does not run loses nothing by being replaced at once.
+pub(crate) fn is_serving(old: &Task) -> bool {
+    is_wanted(old) && old.status.state == TaskState::Running
+}
+
+/// The service of `old`, if the task's node is to fetch its image.
+pub(super) fn ordered<'a>(state: &'a State, old: &Task) -> Option<&'a Arc<Service>> {
+    let service = state.service(&old.service_id);
+    service.filter(|service| is_serving(old) && node(state, service, old).is_some())
+}
+
+/// Adds the order to the node's copy of a task.
+pub(crate) fn with_order(state: &State, mut task: Arc<Task>) -> Arc<Task> {
+    if let Some(service) = ordered(state, &task) {
+        let mut next = Task {
+            service_id: service.id.clone(),
+            spec: service.spec.task_template.clone().into(),
+            image: service.image.clone(),
+            ..Task::default()
+        };
+        next.meta.version = service.meta.version;
+        Arc::make_mut(&mut task).next = Some(Arc::new(next));
+    }
+    task
+}
+
+/// The nodes whose orders may change with the service.
+pub(crate) fn concerned_nodes(state: &State, old: &Service, new: &Service) -> Vec<NodeId> {
+    let key = |service: &Service| {
+        (
+            service.meta.version,
+            service.spec_version,
+            update::is_paused(service),
+        )
+    };
+    if key(old) == key(new) && old.image == new.image {
+        return Vec::new();
+    }
+    state
+        .tasks_of_service(&new.id)
+        .filter(|task| is_serving(task) && (changes_image(old, task) || changes_image(new, task)))
+        .map(|task| task.node_id.clone())
+        .collect()
+}
+
+/// How far the [`node`] of `old` has come.
+pub(crate) fn progress<'a>(state: &State, service: &Service, old: &'a Task, node: &Node) -> Fetch<'a> {
+    // A node may have an image that it refuses to run.
+    let has_policy = || {
+        state
+            .cluster()
+            .is_some_and(|cluster| !cluster.trust_policy.is_empty())
+    };
+    match old.status.fetched.as_deref() {
+        Some(result) if result.version == service.meta.version => {
+            result.error.as_deref().map_or(Fetch::Done, Fetch::Failed)
+        }
+        Some(earlier) if earlier.error.is_some() => Fetch::Running,
+        _ if matches!(service.image.as_deref(), Some(ServiceImage::Missing(_))) || has_policy() => {
+            Fetch::Running
+        }
+        _ if holds(node, &service.spec.task_template, service.image.as_deref()) => Fetch::Done,
+        _ => Fetch::Running,
+    }
+}
