@@ -4,7 +4,8 @@
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use shoal_api_wire::images::{
-    FindStepResponse, MeetRequest, MeetResponse, Offer, Piece, ReadRequest, ResolveRequest, ResolveResponse,
+    FindStepResponse, MeetRequest, MeetResponse, Offer, Piece, ReadDeltaRequest, ReadRequest, ResolveRequest,
+    ResolveResponse,
 };
 use shoal_raft_objects::{NodeId, Role};
 use std::sync::Arc;
@@ -54,6 +55,10 @@ pub trait ImageSource: Send + Sync + 'static {
     async fn meet(&self, caller: &str, request: MeetRequest) -> Result<MeetResponse, Status>;
     /// The blob's pieces; dropping the stream ends the read.
     async fn read(&self, request: ReadRequest) -> Result<BlobPieces, Status>;
+    /// The same for a delta.
+    async fn read_delta(&self, _request: ReadDeltaRequest) -> Result<BlobPieces, Status> {
+        Err(Status::unimplemented("this node sends no layer deltas"))
+    }
     /// None if this node does not share it.
     fn build_cache(&self) -> Option<Arc<dyn BuildCache>> {
         None

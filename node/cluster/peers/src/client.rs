@@ -4,7 +4,7 @@ use crate::wire;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::RwLock;
-use shoal_api_wire::images::{MeetRequest, ReadRequest, ResolveRequest};
+use shoal_api_wire::images::{MeetRequest, ReadDeltaRequest, ReadRequest, ResolveRequest};
 use shoal_api_wire::pieces;
 use shoal_node_agent::Peers;
 use shoal_node_drivers_images::{Ask, Digest, Error, Meeting, Offer, Piece, Pieces, Result, Transport};
@@ -114,13 +114,26 @@ impl Transport for PeerNodes {
         async move {
             let name = node.to_owned();
             let node = NodeId::from(node);
-            let request = ReadRequest {
-                digest: ask.digest.to_string(),
-                offset: ask.offset,
-                manifest: ask.manifest.map(|m| m.to_string()).unwrap_or_default(),
+            let digest = ask.digest.to_string();
+            let pieces = if let Some(base) = ask.base {
+                let request = ReadDeltaRequest {
+                    digest,
+                    base: base.to_string(),
+                };
+                let mut client = self.check(&node, self.peers()?.images(&node))?;
+                self.check(&node, client.read_delta(request).await)?
+                    .into_inner()
+                    .left_stream()
+            } else {
+                let request = ReadRequest {
+                    digest,
+                    offset: ask.offset,
+                    manifest: ask.manifest.map(|m| m.to_string()).unwrap_or_default(),
+                };
+                let channel = self.check(&node, self.peers()?.channel(&node))?;
+                self.check(&node, pieces::open(channel, request).await)?
+                    .right_stream()
             };
-            let channel = self.check(&node, self.peers()?.channel(&node))?;
-            let pieces = self.check(&node, pieces::open(channel, request).await)?;
             let pieces = pieces.map(move |piece| match piece {
                 Ok(piece) if piece.data.is_empty() => Ok(Piece::Moved(piece.moved)),
                 Ok(piece) => Ok(Piece::Data(piece.data)),

@@ -7,11 +7,11 @@ use crate::wire;
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use shoal_api_wire::images::{
-    MeetRequest, MeetResponse, Offer, Piece, ReadRequest, ResolveRequest, ResolveResponse,
+    MeetRequest, MeetResponse, Offer, Piece, ReadDeltaRequest, ReadRequest, ResolveRequest, ResolveResponse,
 };
 use shoal_node_agent::{BlobPieces, BuildCache, ImageAccess, ImageCaller, ImageSource};
 use shoal_node_builder::Builder;
-use shoal_node_drivers_images::{Error, Exchange, Piece as Part};
+use shoal_node_drivers_images::{Ask, Error, Exchange, Piece as Part};
 use shoal_node_trust::Trust;
 use shoal_raft_objects::NodeId;
 use std::sync::Arc;
@@ -42,6 +42,19 @@ impl OfferedImages {
             self.build_cache = Some(Arc::new(OfferedCache(builder.clone())));
         }
         self
+    }
+
+    fn pieces(&self, ask: Ask) -> BlobPieces {
+        let mut parts = self.exchange.read(ask);
+        let pieces = stream::poll_fn(move |cx| parts.poll_recv(cx)).map(|part| match part {
+            Ok(Part::Data(data)) => Ok(Piece { data, moved: 0 }),
+            Ok(Part::Moved(moved)) => Ok(Piece {
+                data: Default::default(),
+                moved,
+            }),
+            Err(error) => Err(status(error)),
+        });
+        pieces.boxed()
     }
 }
 
@@ -93,15 +106,10 @@ impl ImageSource for OfferedImages {
 
     async fn read(&self, request: ReadRequest) -> Result<BlobPieces, Status> {
         let ask = wire::ask_from(request).map_err(status)?;
-        let mut parts = self.exchange.read(ask);
-        let pieces = stream::poll_fn(move |cx| parts.poll_recv(cx)).map(|part| match part {
-            Ok(Part::Data(data)) => Ok(Piece { data, moved: 0 }),
-            Ok(Part::Moved(moved)) => Ok(Piece {
-                data: Default::default(),
-                moved,
-            }),
-            Err(error) => Err(status(error)),
-        });
-        Ok(pieces.boxed())
+        Ok(self.pieces(ask))
+    }
+
+    async fn read_delta(&self, request: ReadDeltaRequest) -> Result<BlobPieces, Status> {
+        Ok(self.pieces(wire::delta_ask_from(&request).map_err(status)?))
     }
 }

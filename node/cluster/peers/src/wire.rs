@@ -88,5 +88,15 @@ pub(crate) fn ask_from(from: wire::ReadRequest) -> Result<Ask> {
         digest: digest(&from.digest)?,
         offset: from.offset,
         manifest: manifest.map(|text| digest(text)).transpose()?,
+        base: None,
+    })
+}
+
+pub(crate) fn delta_ask_from(from: &wire::ReadDeltaRequest) -> Result<Ask> {
+    Ok(Ask {
+        digest: digest(&from.digest)?,
+        offset: 0,
+        manifest: None,
+        base: Some(digest(&from.base)?),
     })
 }

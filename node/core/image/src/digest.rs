@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 
 use crate::{Error, Result};
 
@@ -23,11 +23,13 @@ impl Digest {
     }
 
     pub fn of(bytes: &[u8]) -> Digest {
-        Digest::finish(Sha256::new_with_prefix(bytes))
+        let mut hash = Sha256::default();
+        hash.update(bytes);
+        Digest::finish(hash)
     }
 
     pub fn finish(hash: Sha256) -> Digest {
-        Digest::from(<[u8; 32]>::from(hash.finalize()))
+        Digest::from(hash.finish())
     }
 
     /// With `sha256:`.
@@ -43,6 +45,34 @@ impl Digest {
     /// The first 12 digits, as Docker shows ids.
     pub fn short(&self) -> &str {
         &self.hex()[..12]
+    }
+}
+
+/// SHA-256 for bulk data. On a CPU without SHA extensions `ring` uses vector instructions, which `sha2` does not.
+#[derive(Clone)]
+pub struct Sha256(Context);
+
+impl Sha256 {
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    pub fn finish(self) -> [u8; 32] {
+        let mut sum = [0; 32];
+        sum.copy_from_slice(self.0.finish().as_ref());
+        sum
+    }
+}
+
+impl Default for Sha256 {
+    fn default() -> Sha256 {
+        Sha256(Context::new(&SHA256))
+    }
+}
+
+impl fmt::Debug for Sha256 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sha256").finish_non_exhaustive()
     }
 }
 

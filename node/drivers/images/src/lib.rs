@@ -61,7 +61,7 @@ pub use shoal_api_types::auth::AuthConfig;
 pub use shoal_api_types::image::ImageConfig;
 pub use shoal_node_core_image::Reference;
 pub use shoal_node_core_image::config::{ConfigFile, History, RootFs};
-pub use shoal_node_core_image::digest::{Digest, chain_id, chain_ids};
+pub use shoal_node_core_image::digest::{Digest, Sha256, chain_id, chain_ids};
 pub use shoal_node_core_image::documents::{Annotations, IN_TOTO, MediaTypes, PREDICATE_TYPE, Predicate};
 pub use shoal_node_core_image::manifest::{Descriptor, Document, Index, Manifest, OCI_MANIFEST};
 pub use shoal_node_core_image::platform::Platform;

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use sha2::{Digest as _, Sha256};
+use shoal_node_core_image::digest::Sha256;
 use shoal_node_core_image::manifest::Descriptor;
 use shoal_node_core_image::{Digest, Error, Result};
 
@@ -181,7 +181,7 @@ impl BlobWriter {
         Ok(BlobWriter {
             file,
             aside: Aside(path),
-            hash: Sha256::new(),
+            hash: Sha256::default(),
             size: 0,
             writeback: Writeback::default(),
             partial: None,
@@ -236,7 +236,7 @@ impl BlobWriter {
         if let Some(blocks) = &mut self.blocks {
             *blocks = Blocks::new(&self.file)?;
         }
-        self.hash = Sha256::new();
+        self.hash = Sha256::default();
         self.size = 0;
         Ok(())
     }

@@ -6,10 +6,10 @@ use crate::store::{Content, Staged, make_directory};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures_util::StreamExt;
-use sha2::{Digest as _, Sha256};
 use shoal_api_backend::{BoxStream, Bytes, Error, Result};
 use shoal_api_types::plugin::{PluginConfig, PluginRootfs};
 use shoal_node_core_image::Digest;
+use shoal_node_core_image::digest::Sha256;
 use shoal_node_core_image::manifest::{DOCKER_LAYER, DOCKER_MANIFEST, Descriptor, Manifest};
 use shoal_node_core_plugin::config;
 use shoal_node_drivers_archive::{self as archive, Shift};
@@ -84,7 +84,7 @@ fn pack_layer(content: &Content) -> Result<Descriptor> {
     let (path, rootfs) = (content.path().join("layer"), content.rootfs());
     let target = Hashing {
         file: File::create(&path).map_err(io("create", &path))?,
-        hash: Sha256::new(),
+        hash: Sha256::default(),
         size: 0,
     };
     let root = File::open(&rootfs).map_err(io("open", &rootfs))?;

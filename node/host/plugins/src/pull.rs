@@ -3,10 +3,10 @@
 use crate::error::{blocking, io, registry};
 use crate::progress::Progress;
 use crate::store::{Staged, make_directory};
-use sha2::{Digest as _, Sha256};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::auth::AuthConfig;
 use shoal_api_types::plugin::PluginConfig;
+use shoal_node_core_image::digest::Sha256;
 use shoal_node_core_image::manifest::{self, DOCKER_MANIFEST, Descriptor, Document, Manifest};
 use shoal_node_core_image::{Digest, Error as ImageError, Platform, Reference};
 use shoal_node_core_plugin::config;
@@ -139,14 +139,14 @@ impl Remote {
                 layer.digest
             ))
         };
-        let (mut file, mut hash, mut size, mut attempt) = (create().await?, Sha256::new(), 0, 1);
+        let (mut file, mut hash, mut size, mut attempt) = (create().await?, Sha256::default(), 0, 1);
         loop {
             let outcome = match self.session.blob(&layer.digest, size).await {
                 Err(error) => Err(error),
                 Ok(mut part) => {
                     if part.from != size {
                         file.flush().await.map_err(io("write", path))?;
-                        (file, hash, size) = (create().await?, Sha256::new(), 0);
+                        (file, hash, size) = (create().await?, Sha256::default(), 0);
                     }
                     loop {
                         let chunk = match part.chunk().await {

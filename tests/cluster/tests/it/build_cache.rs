@@ -11,13 +11,13 @@ use std::time::Duration;
 const RANDOM: &str = "cat /proc/sys/kernel/random/uuid";
 
 #[derive(Clone, Copy, PartialEq)]
-enum Door {
+pub enum Door {
     Classic,
     Buildx,
 }
 
 /// Builds [`LOCAL`] of these instructions after a FROM, and returns all that the client said.
-fn build(host: &Host, door: Door, options: &[&str], steps: &str) -> String {
+pub fn build(host: &Host, door: Door, options: &[&str], steps: &str) -> String {
     let (context, plugins) = (
         host.dir().join("context"),
         host.dir().join("docker-config/cli-plugins"),

@@ -16,26 +16,9 @@ fn build_step(host: &Host, step: &str) -> String {
     ok(host, &format!("run --rm {step} cat /{step}"))
 }
 
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_restricted_worker_neither_chooses_nor_browses_images() {
-    let c = Cluster::form(1, 2);
-    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
-    assert_eq!(build_step(manager, "open"), build_step(worker, "open"));
-    let built_on_worker = build(&c.hosts[2], LOCAL, 0);
-    ok(
-        manager,
-        &format!("service create -d {QUICK} --replicas 0 --name early {LOCAL} sleep 1000"),
-    );
-    let mut swarm = manager.api("GET", "/swarm", None).json();
-    swarm["Spec"]["Labels"] = serde_json::json!({"io.shoal.worker-forwarding": "false"});
-    let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
-    assert_eq!(manager.api("POST", &path, Some(&swarm["Spec"])).status, 200);
-    for host in &c.hosts[1..] {
-        eventually("the worker is restricted", SOON, || {
-            (ok(host, "info -f {{.Swarm.ControlAvailable}}") == "false").then_some(())
-        });
-    }
+pub fn restrict_workers(c: &Cluster) {
+    let manager = &c.hosts[0];
+    restrict_workers(&c);
 
     let good = build(manager, LOCAL, 1);
     build(worker, LOCAL, 2);
@@ -52,6 +35,33 @@ fn a_restricted_worker_neither_chooses_nor_browses_images() {
     );
     c.await_running(0, "early", 1, SOON);
     assert_eq!(id(worker, &built_on_worker), built_on_worker);
+}
+
+pub fn restrict_workers(c: &Cluster) {
+    let manager = &c.hosts[0];
+    let mut swarm = manager.api("GET", "/swarm", None).json();
+    swarm["Spec"]["Labels"] = serde_json::json!({"io.shoal.worker-forwarding": "false"});
+    let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
+    assert_eq!(manager.api("POST", &path, Some(&swarm["Spec"])).status, 200);
+    for host in &c.hosts[1..] {
+        eventually("the worker is restricted", SOON, || {
+            (ok(host, "info -f {{.Swarm.ControlAvailable}}") == "false").then_some(())
+        });
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_restricted_worker_neither_chooses_nor_browses_images() {
+    let c = Cluster::form(1, 2);
+    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
+    assert_eq!(build_step(manager, "open"), build_step(worker, "open"));
+    let built_on_worker = build(&c.hosts[2], LOCAL, 0);
+    ok(
+        manager,
+        &format!("service create -d {QUICK} --replicas 0 --name early {LOCAL} sleep 1000"),
+    );
+    restrict_workers(&c);
 }
 
 #[test]

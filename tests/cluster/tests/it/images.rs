@@ -110,7 +110,7 @@ fn running_on(host: &Host, service: &str) -> usize {
 }
 
 /// Bytes that came in to and went out of a host so far.
-fn traffic(host: &Host) -> (u64, u64) {
+pub fn traffic(host: &Host) -> (u64, u64) {
     let count = |which: &str| {
         let path = format!("/sys/class/net/eth0/statistics/{which}_bytes");
         // The folder shows the interfaces of the namespace that mounted it.

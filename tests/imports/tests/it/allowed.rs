@@ -373,6 +373,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-drivers-images",
         &[
             "node-os",
+            "node-core-delta",
             "node-core-host",
             "node-core-image",
             "node-drivers-registry",
@@ -517,6 +518,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-drivers-shim",
         ],
     ),
+    ("node-core-delta", &[]),
     ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
     ("node-core-network", &["raft-objects", "api-types"]),

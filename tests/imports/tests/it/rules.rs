@@ -72,6 +72,11 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         "it is pure",
     ),
     (
+        "node-core-delta",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
+    ),
+    (
         "node-core-image",
         &["tokio", "rand", "nix", "rustix", "libc"],
         "it is only text and values",

@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use rustix::fs::{FileType, Stat, fstat};
 use rustix::io::Errno;
-use sha2::{Digest as _, Sha256};
 use shoal_node_core_build::{Input, Patterns, Source};
+use shoal_node_drivers_images::Sha256;
 use shoal_node_os::copy::Wanted;
 use shoal_node_os::descriptor::{entry, kind, link_target, regular_file};
 use shoal_node_os::xattrs;
@@ -31,7 +31,7 @@ pub(crate) struct Hashes(Mutex<HashMap<(u64, u64), ([i64; 5], [u8; 32])>>);
 /// `exclude` is relative to each thing that is selected.
 pub(crate) fn checksum(files: &Files, input: &Input, exclude: &Patterns, hashes: &Hashes) -> Result<String> {
     let mut sum = Sum {
-        hash: Sha256::new(),
+        hash: Sha256::default(),
         source: &input.from,
         hashes,
     };
@@ -57,7 +57,7 @@ pub(crate) fn checksum(files: &Files, input: &Input, exclude: &Patterns, hashes:
             Err(errno) => return Err(failed(errno)),
         }
     }
-    Ok(format!("sha256:{}", hex::encode(sum.hash.finalize())))
+    Ok(format!("sha256:{}", hex::encode(sum.hash.finish())))
 }
 
 struct Sum<'a> {
@@ -68,7 +68,7 @@ struct Sum<'a> {
 
 impl Sum<'_> {
     fn text(&mut self, text: &[u8]) {
-        self.hash.update((text.len() as u64).to_le_bytes());
+        self.hash.update(&(text.len() as u64).to_le_bytes());
         self.hash.update(text);
     }
 
@@ -89,16 +89,16 @@ impl Sum<'_> {
             mode &= !GROUP_WRITE;
         }
         for number in [mode, stat.st_uid, stat.st_gid] {
-            self.hash.update(number.to_le_bytes());
+            self.hash.update(&number.to_le_bytes());
         }
         match kind {
             FileType::Symlink => self.text(&link_target(fd)?),
             FileType::RegularFile => {
                 let content = self.hashes.of(fd, stat)?;
-                self.hash.update(content);
+                self.hash.update(&content);
             }
             FileType::Directory => {}
-            _ => self.hash.update(stat.st_rdev.to_le_bytes()),
+            _ => self.hash.update(&stat.st_rdev.to_le_bytes()),
         }
         if self.source.is_layers() && matches!(kind, FileType::RegularFile | FileType::Directory) {
             for (name, value) in xattrs::archived(fd)? {
@@ -127,7 +127,7 @@ impl Hashes {
         }
         let mut file = regular_file(fd.as_fd())?;
         let (mut hash, mut buffer) = (
-            Sha256::new(),
+            Sha256::default(),
             vec![0; stat.st_size.clamp(512, 128 << 10) as usize],
         );
         loop {
@@ -138,7 +138,7 @@ impl Hashes {
                 Err(error) => return Err(Errno::from_io_error(&error).unwrap_or(Errno::IO)),
             }
         }
-        let hash: [u8; 32] = hash.finalize().into();
+        let hash: [u8; 32] = hash.finish();
         let changed = Duration::new(
             u64::try_from(stat.st_ctime).unwrap_or_default(),
             u32::try_from(stat.st_ctime_nsec).unwrap_or_default(),

@@ -3,7 +3,7 @@
 use shoal_api_wire::images::images_server::{Images, ImagesServer};
 use shoal_api_wire::images::{
     CacheMountRequest, FindCacheMountResponse, FindStepRequest, FindStepResponse, MeetRequest, MeetResponse,
-    ReadRequest, ResolveRequest, ResolveResponse,
+    ReadDeltaRequest, ReadRequest, ResolveRequest, ResolveResponse,
 };
 use shoal_api_wire::pieces;
 use shoal_node_agent::{BlobPieces, BuildCache, ImageAccess, ImageCaller, ImageSource};
@@ -113,6 +113,7 @@ impl Service {
 #[tonic::async_trait]
 impl Images for Service {
     type ReadStream = BlobPieces;
+    type ReadDeltaStream = BlobPieces;
     type ReadCacheMountStream = BlobPieces;
 
     async fn resolve(&self, request: Request<ResolveRequest>) -> Result<Response<ResolveResponse>, Status> {
@@ -137,6 +138,18 @@ impl Images for Service {
         let access = ImageAccess::Blob(&request.get_ref().digest);
         self.authorize(request.extensions(), access).await?;
         self.images.read(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn read_delta(&self, request: Request<ReadDeltaRequest>) -> Result<Response<BlobPieces>, Status> {
+        // A delta also reveals parts of its base.
+        for blob in [&request.get_ref().digest, &request.get_ref().base] {
+            self.authorize(request.extensions(), ImageAccess::Blob(blob))
+                .await?;
+        }
+        self.images
+            .read_delta(request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn find_step(

@@ -41,27 +41,36 @@ impl Images {
 impl Exchange {
     /// Makes sure that the image `name` is here. Durable when it returns; dropping the future stops it and leaves nothing
     /// behind. What may be an id is first asked for as one; what is an id for certain comes from other nodes or not at all.
+    /// `earlier` has the ids of the service's earlier images, oldest first: layers may come as deltas from theirs.
     pub async fn bring(
         self: &Arc<Self>,
         name: &str,
+        earlier: &[Digest],
         auth: Option<AuthConfig>,
         transport: Arc<dyn Transport>,
         sink: &Sink,
     ) -> Result<Brought> {
         if let Some(asked) = Asked::by_id(name) {
-            match self.bring_id(&asked, &transport, sink).await {
+            match self.bring_id(&asked, earlier, &transport, sink).await {
                 Err(Error::NotFound(_)) if !name.starts_with("sha256:") && name.len() < 64 => {}
                 done => return done,
             }
         }
-        self.bring_name(&Reference::parse(name)?, Registry::Pull(auth), transport, sink)
-            .await
+        self.bring_name(
+            &Reference::parse(name)?,
+            earlier,
+            Registry::Pull(auth),
+            transport,
+            sink,
+        )
+        .await
     }
 
     /// An image by its id has no registry: this node or another one has it.
     pub(super) async fn bring_id(
         self: &Arc<Self>,
         asked: &Asked,
+        earlier: &[Digest],
         transport: &Arc<dyn Transport>,
         sink: &Sink,
     ) -> Result<Brought> {
@@ -83,13 +92,14 @@ impl Exchange {
         let key = format!("{} {}", offer.image_id, transport.me());
         let nodes = ranked(&key, offers.iter().map(|(node, _)| node.as_str()));
         let nodes = nodes.into_iter().map(str::to_owned).collect();
-        copy(&self.images, transport, asked, offer, nodes, sink).await?;
+        copy(&self.images, transport, asked, earlier, offer, nodes, sink).await?;
         Ok(Brought::Copied)
     }
 
     pub(super) async fn bring_name(
         self: &Arc<Self>,
         name: &Reference,
+        earlier: &[Digest],
         registry: Registry,
         transport: Arc<dyn Transport>,
         sink: &Sink,
@@ -130,7 +140,7 @@ impl Exchange {
                         continue;
                     };
                     let nodes = nodes.into_iter().map(str::to_owned).collect();
-                    match copy(&self.images, &transport, &asked, offer, nodes, sink).await {
+                    match copy(&self.images, &transport, &asked, earlier, offer, nodes, sink).await {
                         Ok(()) => return Ok(Brought::Copied),
                         Err(error @ Error::Storage { .. }) => return Err(error),
                         Err(error) => {

@@ -13,6 +13,7 @@ use crate::image_store::{ImageStore, Names};
 use crate::images::{Images, Origin};
 use crate::install::{Fetch, Incoming, Report};
 use crate::layer_transfer::IncomingLayer;
+use crate::peers::delta::{self, Base, Bases};
 use crate::peers::offer::Asked;
 use crate::peers::take::{small, take};
 use crate::peers::{Offer, Transport};
@@ -24,16 +25,18 @@ pub(super) async fn copy(
     images: &Images,
     transport: &Arc<dyn Transport>,
     asked: &Asked,
+    earlier: &[Digest],
     offer: &Offer,
     nodes: Vec<String>,
     sink: &Sink,
 ) -> Result<()> {
     let mut lease = Lease::building(&images.store);
-    let from = Arc::new(Holders {
+    let mut from = Holders {
         images: images.clone(),
         transport: transport.clone(),
         nodes,
-    });
+        bases: Bases::new(),
+    };
     let config = Descriptor::new("", offer.image_id.clone(), offer.config_size);
     let raw = from.document(&mut lease, &config, CONFIG_MAX).await?;
     let manifest = from.document(&mut lease, &offer.manifest, MANIFEST_MAX).await?;
@@ -79,8 +82,11 @@ pub(super) async fn copy(
             layers: offer.layers.clone(),
             manifest: offer.manifest.clone(),
         };
+        from.bases = images.bases(&image, earlier);
         let report = Report::Pull(sink.clone());
-        images.install(&mut lease, image, names, from, report).await?;
+        images
+            .install(&mut lease, image, names, Arc::new(from), report)
+            .await?;
     }
     if let Some(name) = name {
         let (name, at) = (name.to_string(), config::at(offer.named_at));
@@ -112,6 +118,7 @@ impl Images {
             images: self.clone(),
             transport,
             nodes: vec![node.to_owned()],
+            bases: Bases::new(),
         };
         self.install_layer(layer, from).await
     }
@@ -167,6 +174,7 @@ struct Holders {
     images: Images,
     transport: Arc<dyn Transport>,
     nodes: Vec<String>,
+    bases: Bases,
 }
 
 impl Holders {
@@ -218,10 +226,20 @@ impl Fetch for Holders {
             let writer = move |store: &Arc<ImageStore>| BlobWriter::new(store)?.downloading(&shown);
             self.images.blocking(writer)
         };
+        let (transport, nodes) = (self.transport.as_ref(), self.nodes(layer));
+        let bases: &[Base] = self.bases.get(&layer.digest).map_or(&[], Vec::as_slice);
+        if let Some(delta) = delta::request(&self.images, transport, &nodes, layer, bases).await {
+            let node = delta.node;
+            match delta::apply(&self.images, delta, layer, fresh().await?).await {
+                done @ (Ok(()) | Err(Error::Storage { .. })) => return done,
+                Err(error) => {
+                    tracing::warn!(node, %error, "could not use a layer delta, fetching the whole layer")
+                }
+            }
+        }
         let mut writer = fresh().await?;
         let mut last = Error::NotFound(format!("no node has blob {}", layer.digest));
-        for node in self.nodes(layer) {
-            let transport = self.transport.as_ref();
+        for node in nodes {
             let (back, outcome) = take(&self.images, transport, node, layer, None, writer).await?;
             let error = match outcome {
                 Ok(()) => {

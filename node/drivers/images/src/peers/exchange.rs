@@ -13,6 +13,8 @@ use crate::images::Images;
 
 /// Blobs sent to other nodes at a time; more wait.
 const READS_MAX: usize = 16;
+/// Deltas computed at a time. Each may take 30 MiB.
+const DELTAS_MAX: usize = 3;
 /// Blobs of pulls taken from other nodes, or waited for, at a time.
 const TAKES_MAX: usize = 4;
 
@@ -23,11 +25,12 @@ pub struct Exchange {
     /// Pulls from registries under way in which other nodes take part, by manifest.
     pulls: Mutex<HashMap<Digest, Weak<Pull>>>,
     pub(super) reads: Semaphore,
+    pub(super) deltas: Semaphore,
     /// Blobs taken from others that pull the same.
     pub(super) takes: Semaphore,
     /// One search for the same name at a time, by the digest of the name.
     pub(super) searches: DigestLocks,
-    /// Bytes sent so far.
+    /// Bytes sent, or read for a delta, so far.
     pub(super) sent: Arc<AtomicU64>,
 }
 
@@ -37,6 +40,7 @@ impl Exchange {
             images,
             pulls: Mutex::default(),
             reads: Semaphore::new(READS_MAX),
+            deltas: Semaphore::new(DELTAS_MAX),
             takes: Semaphore::new(TAKES_MAX),
             searches: DigestLocks::default(),
             sent: Arc::default(),

@@ -1,7 +1,7 @@
 //! Images between the nodes of a cluster.
 //!
 //! ```text
-//! bring ── here? ─ no ─▶ Transport.resolve ─▶ some node has the image ──▶ copy (take: blob by blob)
+//! bring ── here? ─ no ─▶ Transport.resolve ─▶ some node has the image ──▶ copy (blob by blob: delta, or take)
 //!                                         └─▶ nobody has: pull from the registry in [`SharedPull`]: of the nodes that pull
 //!                                             the same, one fetches each blob, the others take it from there, while it comes
 //! serve ◀─ Transport of others: resolve, meet, read
@@ -11,6 +11,7 @@
 
 mod bring;
 mod copy;
+mod delta;
 mod exchange;
 mod offer;
 mod pinned;

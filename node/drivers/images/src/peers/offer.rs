@@ -158,6 +158,8 @@ impl Images {
         // The manifest's own packing, where it is here.
         let text = store.read_blob(&manifest.digest, MANIFEST_MAX).ok()?;
         let layers = match Document::parse(&text, &manifest.media_type) {
+            // What a build compressed for its index is offered as it was built, so that the next version can be a delta.
+            _ if record.built && matches!(asked, Asked::Id(_)) => layers,
             Ok(Document::Manifest(own)) if own.layers.len() == layers.len() => own
                 .layers
                 .into_iter()

@@ -22,6 +22,7 @@ impl Exchange {
     pub async fn bring_pinned(
         self: &Arc<Self>,
         pin: &Pin,
+        earlier: &[Digest],
         auth: Option<AuthConfig>,
         transport: Arc<dyn Transport>,
     ) -> Result<(Digest, Brought)> {
@@ -36,7 +37,7 @@ impl Exchange {
             // id only, since its node does not keep the pushed manifest.
             if let Some(name) = &by_digest
                 && self
-                    .bring_name(name, Registry::Skip, transport.clone(), &sink)
+                    .bring_name(name, earlier, Registry::Skip, transport.clone(), &sink)
                     .await
                     .is_ok()
                 && self.images.get(id.as_str()).is_ok()
@@ -44,7 +45,7 @@ impl Exchange {
                 return Ok((id.clone(), Brought::Copied));
             }
             match self
-                .bring_id(&Asked::Id(id.hex().to_owned()), &transport, &sink)
+                .bring_id(&Asked::Id(id.hex().to_owned()), earlier, &transport, &sink)
                 .await
             {
                 Ok(brought) => return Ok((id.clone(), brought)),
@@ -54,7 +55,7 @@ impl Exchange {
         }
         let Some(name) = by_digest else { return Err(error) };
         let brought = self
-            .bring_name(&name, Registry::Pull(auth), transport, &sink)
+            .bring_name(&name, earlier, Registry::Pull(auth), transport, &sink)
             .await?;
         Ok((Digest::parse(&self.images.get(&name.to_string())?.id)?, brought))
     }

@@ -1,7 +1,7 @@
 //! Answers to other nodes.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use shoal_node_core_image::{Digest, Error, Result};
@@ -87,6 +87,9 @@ impl Exchange {
     }
 
     async fn send(&self, ask: Ask, to: &mpsc::Sender<Result<Piece>>) -> Result<()> {
+        if let Some(base) = &ask.base {
+            return self.send_delta(&ask.digest, base, to).await;
+        }
         let store = &self.images.store;
         let mut lease = Lease::reading(store);
         lease.pin(&ask.digest);
@@ -109,12 +112,7 @@ impl Exchange {
             keepalive.send(moved).await;
             tokio::time::sleep(LOOK_EVERY).await;
         }
-        let _permit = loop {
-            tokio::select! {
-                permit = self.reads.acquire() => break permit,
-                () = tokio::time::sleep(LOOK_EVERY) => keepalive.send(self.sent.load(Ordering::Relaxed)).await,
-            }
-        };
+        let _permit = keepalive.during(self.reads.acquire(), &self.sent).await;
         let mut reader = store.blob_reader(&ask.digest, ask.offset)?;
         let (pieces, sent) = (to.clone(), self.sent.clone());
         let path = store.paths.blob(&ask.digest);
@@ -136,17 +134,28 @@ impl Exchange {
 }
 
 /// What a waiting reader hears.
-struct Keepalive<'a> {
+pub(super) struct Keepalive<'a> {
     to: &'a mpsc::Sender<Result<Piece>>,
     last: Option<Instant>,
 }
 
 impl<'a> Keepalive<'a> {
-    fn new(to: &'a mpsc::Sender<Result<Piece>>) -> Self {
+    pub fn new(to: &'a mpsc::Sender<Result<Piece>>) -> Self {
         Self { to, last: None }
     }
 
-    async fn send(&mut self, moved: u64) {
+    /// Reports `progress` until `work` is done.
+    pub async fn during<T>(&mut self, work: impl Future<Output = T>, progress: &AtomicU64) -> T {
+        let mut work = std::pin::pin!(work);
+        loop {
+            match tokio::time::timeout(LOOK_EVERY, &mut work).await {
+                Ok(done) => return done,
+                Err(_) => self.send(progress.load(Ordering::Relaxed)).await,
+            }
+        }
+    }
+
+    pub async fn send(&mut self, moved: u64) {
         if self.last.is_none_or(|last| last.elapsed() >= SIGN_EVERY) {
             self.last = Some(Instant::now());
             // A reader that is gone ends the sending elsewhere.

@@ -18,8 +18,8 @@ const OPEN: Duration = Duration::from_secs(2);
 /// Nothing moves for so long: another source is tried.
 const STALL: Duration = Duration::from_secs(10);
 /// Pieces on their way to the disk, and bytes of them.
-const PIECES: usize = 16;
-const BYTES: usize = 1 << 20;
+pub(super) const PIECES: usize = 16;
+pub(super) const BYTES: usize = 1 << 20;
 
 /// Goes on where the last try stopped. Fails outright only if the disk does.
 pub(super) async fn take(
@@ -35,6 +35,7 @@ pub(super) async fn take(
         digest: blob.digest.clone(),
         offset: from,
         manifest: pull.map(|(manifest, _)| manifest.clone()),
+        base: None,
     };
     let pieces = match open(transport, node, ask).await {
         Ok(pieces) => pieces,
@@ -64,6 +65,7 @@ pub(super) async fn small(
         digest: blob.digest.clone(),
         offset: 0,
         manifest: None,
+        base: None,
     };
     let pieces = open(transport, node, ask).await?;
     let (send, mut receive) = chunk_channel(PIECES, BYTES);
@@ -103,24 +105,35 @@ async fn receive_all(
     node: &str,
     blob: &Descriptor,
     from: u64,
-    mut pieces: Pieces,
+    pieces: Pieces,
     pull: Option<&Pull>,
     to: ChunkSender,
 ) -> Result<()> {
-    let digest = &blob.digest;
-    let (mut have, mut sign, mut moved) = (from, None, Instant::now());
+    let (digest, size) = (&blob.digest, blob.size);
+    match from + receive_up_to(node, digest, size.saturating_sub(from), pieces, pull, to).await? {
+        have if have == size => Ok(()),
+        have => Err(Error::Unreachable(format!(
+            "blob {digest} from node {node} ended after {have} of {size} bytes"
+        ))),
+    }
+}
+
+/// Passes on at most `limit` bytes, until either side ends. Returns how many came.
+pub(super) async fn receive_up_to(
+    node: &str,
+    digest: &Digest,
+    limit: u64,
+    mut pieces: Pieces,
+    pull: Option<&Pull>,
+    to: ChunkSender,
+) -> Result<u64> {
+    let (mut have, mut sign, mut moved) = (0, None, Instant::now());
     let stalled = || Error::Unreachable(format!("node {node} sent no data of blob {digest} for {STALL:?}"));
     loop {
         let left = STALL.saturating_sub(moved.elapsed());
         let piece = timeout(left, pieces.next()).await.map_err(|_| stalled())?;
         match piece {
-            None if have == blob.size => return Ok(()),
-            None => {
-                return Err(Error::Unreachable(format!(
-                    "blob {digest} from node {node} ended after {have} of {} bytes",
-                    blob.size
-                )));
-            }
+            None => return Ok(have),
             Some(Err(error)) => return Err(error),
             Some(Ok(Piece::Moved(now))) => {
                 if sign.replace(now) != Some(now) {
@@ -128,9 +141,8 @@ async fn receive_all(
                 }
             }
             Some(Ok(Piece::Data(bytes))) => {
-                moved = Instant::now();
                 have += bytes.len() as u64;
-                if have > blob.size {
+                if have > limit {
                     return Err(Error::Corrupt(format!(
                         "blob {digest} from node {node} is larger than its declared size"
                     )));
@@ -139,9 +151,11 @@ async fn receive_all(
                     pull.count(bytes.len());
                 }
                 if !to.send(bytes).await {
-                    // The disk failed; the writer says how.
-                    return Ok(());
+                    // The writer says why.
+                    return Ok(have);
                 }
+                // Time spent waiting for the disk is not the sender's.
+                moved = Instant::now();
             }
         }
     }

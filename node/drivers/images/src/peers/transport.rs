@@ -55,6 +55,8 @@ pub struct Ask {
     pub offset: u64,
     /// Wait for the blob as long as the node fetches the image with this manifest.
     pub manifest: Option<Digest>,
+    /// Instead, the delta that makes all of the blob from this one.
+    pub base: Option<Digest>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,10 +19,10 @@ use crate::{Entry, archive, directory, file, header, import, open, try_import};
 const GROWTH_MAX: u64 = 100 * 1024;
 
 /// A file system of its own, small enough to fill.
-struct Small(PathBuf);
+pub struct Small(PathBuf);
 
 impl Small {
-    fn mount(at: &Path, size: &str) -> Small {
+    pub fn mount(at: &Path, size: &str) -> Small {
         fs::create_dir_all(at).expect("mount point");
         let done = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"])

@@ -8,7 +8,7 @@ use std::time::Duration;
 use shoal_node_drivers_images::{Brought, Error, Result};
 use tokio::task::JoinHandle;
 
-use crate::peers::{Bad, Net, Node, blobs_asked, noise};
+use crate::nodes::{Bad, Net, Node, blobs_asked, noise};
 use crate::registry::{DOCKER, Layer, Registry};
 use crate::{archive, directory, file};
 

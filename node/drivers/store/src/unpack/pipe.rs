@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
-use sha2::{Digest as _, Sha256};
 use shoal_node_core_image::Digest;
+use shoal_node_core_image::digest::Sha256;
 
 use super::compression::{Plain, uncompressed};
 use super::single_thread::{Running, SingleThread};
@@ -87,7 +87,7 @@ pub(super) fn run<T>(
         let feed = move || feed(plain, bytes_max, &to_write, &to_hash);
         named("layer-unpack").spawn_scoped(scope, feed)?;
         let hash = named("layer-hash").spawn_scoped(scope, move || {
-            let mut hash = Sha256::new();
+            let mut hash = Sha256::default();
             while let Ok(chunk) = hashed.recv() {
                 hash.update(chunk.bytes());
             }

@@ -4,8 +4,8 @@ use std::io::{self, BufRead, Read};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use sha2::{Digest as _, Sha256};
 use shoal_node_core_image::Digest;
+use shoal_node_core_image::digest::Sha256;
 
 use super::pipe::{Chunk, too_large};
 use crate::read_filled;
@@ -53,7 +53,7 @@ impl<R: Read> SingleThread<R> {
         SingleThread {
             plain,
             left,
-            hash: Sha256::new(),
+            hash: Sha256::default(),
             chunk: Chunk::new(),
             at: 0,
             failed: None,

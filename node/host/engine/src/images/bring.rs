@@ -22,7 +22,7 @@ impl ImagesService {
         others: Arc<dyn Transport>,
         service: &str,
     ) -> Result<()> {
-        let brought = self.bring_one(name, auth, others).await?;
+        let brought = self.bring_one(name, auth, others, service).await?;
         if let (Ok(image), false) = (self.find(name), service.is_empty()) {
             let now = clock::now().0 / 1_000_000_000;
             self.releases.note(service, &image.id, brought, now);
@@ -36,13 +36,18 @@ impl ImagesService {
         name: &str,
         auth: Option<AuthConfig>,
         others: Arc<dyn Transport>,
+        service: &str,
     ) -> Result<bool> {
         let digits = |id: &str| id.trim_start_matches("sha256:").to_owned();
         let by_id = |id: &str| digits(id).starts_with(&digits(name));
         if self.find(name).is_ok_and(|image| by_id(&image.id)) {
             return Ok(false);
         }
-        let brought = self.exchange.bring(name, auth, others, &Sink::none()).await;
+        let earlier = self.releases.images(service);
+        let brought = self
+            .exchange
+            .bring(name, &earlier, auth, others, &Sink::none())
+            .await;
         let brought = brought.map_err(error)? != Brought::WasHere;
         if brought {
             let said = Reference::parse(name).map(|name| name.or_latest().familiar());

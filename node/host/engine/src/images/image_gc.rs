@@ -6,7 +6,7 @@ use crate::config::Settings;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shoal_node_core_host::image_gc::{Disk, Held, Policy, doomed};
-use shoal_node_drivers_images::StoredImage;
+use shoal_node_drivers_images::{Digest, StoredImage};
 use shoal_node_os::file::replace_unsynced;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -29,6 +29,8 @@ struct Known {
     releases: BTreeMap<String, Vec<Release>>,
     /// Images that a container had, and when that was last seen.
     seen: HashMap<String, i64>,
+    /// The image that each service asked for last. One that was built here is no release.
+    latest: HashMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -49,7 +51,7 @@ impl Releases {
             .unwrap_or_default();
         let known = Known {
             releases,
-            seen: HashMap::new(),
+            ..Known::default()
         };
         Releases {
             path,
@@ -63,6 +65,10 @@ impl Releases {
         if !known.releases.contains_key(service) && known.releases.len() >= SERVICES_MAX {
             return;
         }
+        if known.latest.len() >= SERVICES_MAX {
+            known.latest.clear();
+        }
+        known.latest.insert(service.to_owned(), image.to_owned());
         let mut all = known.releases.values().flatten();
         let same = all.find(|release| release.image == image);
         let first = match brought {
@@ -88,6 +94,16 @@ impl Releases {
             releases.remove(0);
         }
         self.save(&known);
+    }
+
+    /// The ids of the images that a service has used here, the latest last.
+    pub fn images(&self, service: &str) -> Vec<Digest> {
+        let known = self.known.lock();
+        let releases = known.releases.get(service).into_iter().flatten();
+        let ids = releases
+            .map(|release| &release.image)
+            .chain(known.latest.get(service));
+        ids.filter_map(|id| Digest::parse(id).ok()).collect()
     }
 
     fn save(&self, known: &Known) {

@@ -82,7 +82,7 @@ impl ImagesService {
     ) -> Result<String> {
         let (id, brought) = self
             .exchange
-            .bring_pinned(pin, auth, others)
+            .bring_pinned(pin, &self.releases.images(service), auth, others)
             .await
             .map_err(error)?;
         let brought = brought != Brought::WasHere;

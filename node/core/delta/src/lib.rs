@@ -1,0 +1,22 @@
+//! Layer deltas: an uncompressed archive, described by its differences from an earlier one, the base.
+//!
+//! ```text
+//! sender:    base + archive ─▶ encode ─▶ delta
+//! receiver:  delta + base ─▶ Decoder ─▶ archive
+//! ```
+//! Both sides stream. zstd's patch mode would need the whole base in memory, so FastCDC finds the matches and zstd compresses the rest.
+//! Matches are found by a short hash, and the receiver's base may be damaged: the caller must verify the result's digest.
+
+mod bases;
+mod chunks;
+mod decode;
+mod encode;
+mod format;
+
+pub use bases::{Candidate, Layer, choose_bases};
+pub use decode::Decoder;
+pub use encode::encode;
+pub use format::size_max;
+
+#[cfg(test)]
+mod tests;

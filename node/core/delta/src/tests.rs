@@ -1,0 +1,98 @@
+use std::io::{self, Cursor, Read};
+
+use shoal_tests_mutate::{Dice, mutations};
+
+use crate::{Decoder, encode, size_max};
+
+type Files = Vec<(String, Vec<u8>)>;
+
+fn noise(dice: &mut Dice, size: usize) -> Vec<u8> {
+    (0..size).map(|_| dice.below(256) as u8).collect()
+}
+
+fn archive(files: &Files, time: u64) -> Vec<u8> {
+    let mut tar = tar::Builder::new(Vec::new());
+    for (name, data) in files {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(data.len() as u64);
+        header.set_mtime(time);
+        tar.append_data(&mut header, name, &data[..]).unwrap();
+    }
+    tar.into_inner().unwrap()
+}
+
+fn decode(base: &[u8], delta: &[u8], size: usize) -> io::Result<Vec<u8>> {
+    let mut out = Vec::new();
+    Decoder::new(Cursor::new(base), delta, size as u64)?.read_to_end(&mut out)?;
+    Ok(out)
+}
+
+fn round_trip(base: &[u8], new: &[u8]) -> Vec<u8> {
+    let mut delta = Vec::new();
+    encode(base, new, &mut delta).unwrap();
+    assert!(decode(base, &delta, new.len()).unwrap() == new);
+    assert!(delta.len() as u64 <= size_max(new.len() as u64));
+    delta
+}
+
+#[test]
+fn usual_edits_give_small_deltas() {
+    let dice = &mut Dice::new(1);
+    let mut files: Files = (0..500)
+        .map(|n| (format!("src/{n}"), noise(dice, n * 20)))
+        .collect();
+    files.push(("program".into(), noise(dice, 8 << 20)));
+    let base = archive(&files, 1);
+    let check = |what: &str, limit: usize, time: u64, edit: &dyn Fn(&mut Files)| {
+        let mut files = files.clone();
+        edit(&mut files);
+        let size = round_trip(&base, &archive(&files, time)).len();
+        assert!(size < limit, "{what}: {size} bytes");
+    };
+    check("nothing", 100, 1, &|_| {});
+    check("a longer file", 3000, 1, &|files| files[100].1.extend([7; 1000]));
+    check("removed files", 200, 1, &|files| drop(files.drain(10..400)));
+    check("a new checkout", 20_000, 2, &|_| {});
+    check("another order", 10_000, 1, &|files| files.reverse());
+    check("long names", 30_000, 1, &|files| {
+        files
+            .iter_mut()
+            .for_each(|file| file.0.insert_str(0, &"d/".repeat(80)))
+    });
+    check("an insertion", 400_000, 1, &|files| {
+        files[500].1.insert(1 << 20, 0)
+    });
+}
+
+#[test]
+fn any_bytes_survive_with_any_base() {
+    let dice = &mut Dice::new(2);
+    let base = archive(&vec![("a".into(), noise(dice, 700)), ("b".into(), Vec::new())], 1);
+    mutations(&[&base], 300, |changed| {
+        round_trip(&base, changed);
+        round_trip(changed, &base);
+    });
+    for size in [0, 1, 511, 512, 513, (128 << 10) + 512, (1 << 20) + 1] {
+        let bytes = noise(dice, size);
+        round_trip(&[], &bytes);
+        assert!(round_trip(&bytes, &bytes).len() < 100);
+    }
+}
+
+const RUNS: &[u8] = b"\x02\0\0\0\0\0\0\0\x03\0\0\0\xff\xff\xff\xff\xff\xff\xff\xff\x02\0\0\0xy";
+
+#[test]
+fn the_format_is_stable() {
+    let delta = zstd::encode_all(RUNS, 1).unwrap();
+    assert_eq!(decode(b"abcdef", &delta, 5).unwrap(), b"cdexy");
+    for (base, size) in [("abcd", 5), ("abcdef", 4), ("abcdef", 6)] {
+        assert!(decode(base.as_bytes(), &delta, size).is_err(), "{base} {size}");
+    }
+}
+
+#[test]
+fn a_damaged_delta_gives_the_declared_size_or_an_error() {
+    let check = |delta: &[u8]| assert_eq!(decode(b"abcdef", delta, 5).map_or(5, |out| out.len()), 5);
+    mutations(&[RUNS], 1000, |runs| check(&zstd::encode_all(runs, 1).unwrap()));
+    mutations(&[zstd::encode_all(RUNS, 1).unwrap()], 1000, check);
+}
