@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from statistics import median
 
 from labapi import STATE, Peer, Results, images, node_peer, now, own_shares
+from labcluster import Cluster, node, wait
 from load import request, timed_requests
-from swarm import Cluster, node, p_form, wait
 
 SAMPLES = 9
 REQUESTS = 200
@@ -34,7 +34,7 @@ class Store:
 
 def start_shoal(cluster: Cluster) -> Store:
     cluster.up()
-    p_form(cluster, lambda *_: None, print)
+    cluster.form()
     # etcd has nothing like a worker.
     cluster.p[cluster.names[3]].api("POST", "/swarm/leave")
     leader = cluster.p[cluster.leader()]

@@ -13,7 +13,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from labapi import HERE, Results, node_peer, now
-from swarm import SAMPLES, node, wait
+from labcluster import SAMPLES, node, wait
 
 # `mem50` needs the daemon that `idle` has restarted. Images come last: deleting them keeps the disk busy.
 HOST_STEPS = {
@@ -26,8 +26,9 @@ HOST_STEPS = {
     "images": f"image:{SAMPLES}",
 }
 CLUSTER_STEPS = {"cluster-idle": "idle", "services": "create10", "update": "update", "worker": "worker", "leader": "elect"}
-STEPS = HOST_STEPS | CLUSTER_STEPS
+STEPS = HOST_STEPS | CLUSTER_STEPS | {"deploy": "deploy"}
 STEP_TIMEOUT_S = 300
+DEPLOY_TIMEOUT_S = 600 * SAMPLES
 
 Samples = dict[str, dict[str, list[float]]]
 
@@ -42,8 +43,10 @@ class Lab:
     def measure(self, step: str) -> Samples:
         script = "bench.py" if step in HOST_STEPS else "swarm.py"
         reuse, self.ready = self.ready == script, None
-        if not reuse:
+        if not reuse or step == "deploy":
             node("down-all", check=False)
+        if step == "deploy":
+            return run(script, STEPS[step], *self.engines, timeout_s=DEPLOY_TIMEOUT_S)
         if step in HOST_STEPS:
             if not reuse:
                 self.start_hosts()
@@ -62,13 +65,13 @@ class Lab:
         wait(lambda: all(node_peer(name).api("GET", "/_ping") for name in self.launches), 60)
 
 
-def run(script: str, groups: str, *arguments: str) -> Samples:
+def run(script: str, groups: str, *arguments: str, timeout_s: int = STEP_TIMEOUT_S) -> Samples:
     with tempfile.NamedTemporaryFile() as output:
         # timeout(1) also ends the script's children, such as a registry.
-        command = ["timeout", str(STEP_TIMEOUT_S), f"{HERE}/{script}", "--only", groups, "--json", output.name, *arguments]
+        command = ["timeout", str(timeout_s), f"{HERE}/{script}", "--only", groups, "--json", output.name, *arguments]
         status = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False).returncode
         if status:
-            raise RuntimeError(f"{script} took over {STEP_TIMEOUT_S} s" if status == 124 else f"{script} exited with {status}")
+            raise RuntimeError(f"{script} took over {timeout_s} s" if status == 124 else f"{script} exited with {status}")
         record = json.load(output)
     if record["failed"]:
         raise RuntimeError(json.dumps(record["failed"]))
