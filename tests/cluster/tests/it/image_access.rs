@@ -18,27 +18,6 @@ fn build_step(host: &Host, step: &str) -> String {
 
 pub fn restrict_workers(c: &Cluster) {
     let manager = &c.hosts[0];
-    restrict_workers(&c);
-
-    let good = build(manager, LOCAL, 1);
-    build(worker, LOCAL, 2);
-    global(&c, 0, "web", LOCAL, &words(QUICK));
-    await_all(&c, "web", &good);
-    assert_ne!(build_step(manager, "theirs"), build_step(worker, "theirs"));
-    assert_ne!(build_step(worker, "planted"), build_step(manager, "planted"));
-
-    // A worker still gets the image of its task from another worker.
-    let constraint = format!("--constraint-add node.hostname=={}", name(worker));
-    ok(
-        manager,
-        &format!("service update -d --no-resolve-image {constraint} --replicas 1 early"),
-    );
-    c.await_running(0, "early", 1, SOON);
-    assert_eq!(id(worker, &built_on_worker), built_on_worker);
-}
-
-pub fn restrict_workers(c: &Cluster) {
-    let manager = &c.hosts[0];
     let mut swarm = manager.api("GET", "/swarm", None).json();
     swarm["Spec"]["Labels"] = serde_json::json!({"io.shoal.worker-forwarding": "false"});
     let path = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
@@ -62,6 +41,22 @@ fn a_restricted_worker_neither_chooses_nor_browses_images() {
         &format!("service create -d {QUICK} --replicas 0 --name early {LOCAL} sleep 1000"),
     );
     restrict_workers(&c);
+
+    let good = build(manager, LOCAL, 1);
+    build(worker, LOCAL, 2);
+    global(&c, 0, "web", LOCAL, &words(QUICK));
+    await_all(&c, "web", &good);
+    assert_ne!(build_step(manager, "theirs"), build_step(worker, "theirs"));
+    assert_ne!(build_step(worker, "planted"), build_step(manager, "planted"));
+
+    // A worker still gets the image of its task from another worker.
+    let constraint = format!("--constraint-add node.hostname=={}", name(worker));
+    ok(
+        manager,
+        &format!("service update -d --no-resolve-image {constraint} --replicas 1 early"),
+    );
+    c.await_running(0, "early", 1, SOON);
+    assert_eq!(id(worker, &built_on_worker), built_on_worker);
 }
 
 #[test]

@@ -3,14 +3,14 @@
 //! What a task does is said by its image: `web` runs until it is stopped, `broken` cannot be prepared, `crash` fails
 //! as soon as it runs, `crash:SECONDS` fails after so long, `once` (and `once:SECONDS`) ends well after so long,
 //! `flaky` fails by chance, `slow` takes ten seconds to prepare, `unhealthy` starts and never runs, `lingering` takes
-//! three seconds to stop.
+//! three seconds to stop. Each node takes ten seconds to download `large`, and none can download `missing`.
 
 use crate::plane::dice::Dice;
 use crate::plane::disk::{Disk, mounts};
 use shoal_node_core_cluster::assignments::Change;
 use shoal_node_core_cluster::lease;
-use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{NodeId, Task, TaskId, TaskState, TaskStatus, Time};
+use shoal_raft_objects::task::{ContainerStatus, Fetched};
+use shoal_raft_objects::{NodeId, Task, TaskId, TaskState, TaskStatus, Time, image_of};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +23,8 @@ pub struct Agent {
     pub disk: Option<Disk>,
     /// The speed of its boot clock.
     pub clock_rate: f64,
+    /// When each download that has begun is complete.
+    pub downloads: BTreeMap<String, Time>,
     held: BTreeMap<TaskId, Held>,
     /// Reports that no manager has taken yet: the newest of each task.
     unsent: BTreeMap<TaskId, TaskStatus>,
@@ -46,6 +48,9 @@ struct Held {
     expiry: Option<Time>,
     is_expired: bool,
     is_frozen: bool,
+    /// The order to fetch ahead, until it is answered.
+    order: Option<Arc<Task>>,
+    fetched: Option<Box<Fetched>>,
 }
 
 impl Held {
@@ -67,6 +72,7 @@ impl Agent {
             id,
             disk: None,
             clock_rate: 1.0,
+            downloads: BTreeMap::new(),
             held: BTreeMap::new(),
             unsent: BTreeMap::new(),
         }
@@ -96,9 +102,12 @@ impl Agent {
                         expiry: None,
                         is_expired: false,
                         is_frozen: false,
+                        order: None,
+                        fetched: None,
                     };
                     let held = self.held.entry(task.id.clone()).or_insert(fresh);
                     held.listed = true;
+                    held.order.clone_from(&task.next);
                     if task.desired > held.task.desired {
                         held.task = task.clone();
                         held.wake(now);
@@ -158,12 +167,29 @@ impl Agent {
             if has_ended && !held.is_frozen && has_container(held.state) {
                 (held.is_expired, held.lost, held.next_at) = (true, true, now);
             }
+            let mut arrival = |task: &Task| match image_of(&task.spec) {
+                image if image.starts_with("large") => *self
+                    .downloads
+                    .entry(image.into())
+                    .or_insert(now.after(Duration::from_secs(10))),
+                _ => now,
+            };
+            if let Some(order) = held.order.take_if(|order| arrival(order) <= now) {
+                held.fetched = Some(Box::new(Fetched {
+                    version: order.meta.version,
+                    error: (image_of(&order.spec) == "missing").then(|| "No such image".into()),
+                }));
+                self.unsent.insert(id.clone(), status(held, now));
+            }
             while held.next_at <= now {
                 let Some((mut state, after)) = next(held, dice) else {
                     held.next_at = Time(i64::MAX);
                     break;
                 };
                 held.next_at = now.after(after);
+                if state == TaskState::Preparing && !held.stopping {
+                    held.next_at = held.next_at.max(arrival(&held.task));
+                }
                 if state != held.state {
                     match (&mut self.disk, state) {
                         (Some(disk), TaskState::Ready) => {
@@ -194,6 +220,9 @@ impl Agent {
             .flat_map(|held| {
                 [
                     Some(held.next_at),
+                    held.order
+                        .as_ref()
+                        .and_then(|order| self.downloads.get(image_of(&order.spec)).copied()),
                     held.expiry
                         .filter(|_| has_container(held.state) && !held.is_frozen),
                 ]
@@ -279,7 +308,7 @@ fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
             "slow" => (TaskState::Preparing, Duration::from_secs(10)),
             _ => (TaskState::Preparing, soon(dice)),
         },
-        TaskState::Preparing if kind == "broken" => (TaskState::Rejected, Duration::ZERO),
+        TaskState::Preparing if matches!(kind, "broken" | "missing") => (TaskState::Rejected, Duration::ZERO),
         TaskState::Preparing => (TaskState::Ready, Duration::ZERO),
         TaskState::Ready if held.task.desired < TaskState::Running => return None,
         TaskState::Ready => (TaskState::Starting, soon(dice)),
@@ -323,6 +352,7 @@ fn status(held: &Held, now: Time) -> TaskStatus {
         err: err.into(),
         node_fault: held.lacks_volume || (held.is_expired && held.state == TaskState::Failed),
         container: held.container.clone(),
+        fetched: held.fetched.clone(),
         ..Default::default()
     }
 }

@@ -1,6 +1,7 @@
 mod clocks;
 mod drain_plan;
 mod failover;
+mod fetch_ahead;
 mod huge;
 mod moves;
 mod node_loss;

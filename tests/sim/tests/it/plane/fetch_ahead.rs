@@ -1,0 +1,183 @@
+//! Nodes download an update's image side by side, and no replica is down meanwhile.
+
+use super::{perform, unreliable, watch};
+use shoal_node_core_cluster::{assignments, images};
+use shoal_raft_objects::{FeatureLevel, Time};
+use shoal_tests_sim::plane::world::World;
+use std::time::Duration;
+
+/// Runs `web` with these options.
+fn deploy(mut world: World, options: &str) -> World {
+    play(
+        &mut world,
+        &format!("create web parallelism=1 monitor=1s {options}; run 15s"),
+    );
+    world
+}
+
+fn play(world: &mut World, lines: &str) {
+    lines.split(';').for_each(|line| perform(world, line));
+}
+
+fn running(world: &World) -> usize {
+    world.running(&world.service("web").unwrap().id)
+}
+
+fn message(world: &World) -> String {
+    world
+        .service("web")
+        .unwrap()
+        .update_status
+        .unwrap_or_default()
+        .message
+}
+
+/// The nodes that are told to fetch.
+fn ordered(world: &World) -> Vec<&str> {
+    let has_order = |node| {
+        assignments::of_node(&world.state, node)
+            .tasks
+            .values()
+            .any(|task| task.next.is_some())
+    };
+    world
+        .hosts
+        .keys()
+        .filter(|node| has_order(node))
+        .map(|node| node.as_str())
+        .collect()
+}
+
+fn set_download(world: &mut World, node: &str, end: Time) {
+    let host = world
+        .hosts
+        .values_mut()
+        .find(|host| host.agent.id.as_str() == node);
+    host.unwrap().agent.downloads.insert("large".into(), end);
+}
+
+/// No task stops during one download, and the change is complete before a second could be.
+fn takes_one_download(world: &mut World, line: &str, case: &str) {
+    let replicas = running(world);
+    perform(world, line);
+    watch(world, 9, |world| {
+        assert!(running(world) >= replicas, "{case}: a task stopped early")
+    });
+    world.run(Duration::from_secs(10));
+    assert!(
+        message(world).ends_with("completed"),
+        "{case}: {}",
+        message(world)
+    );
+    assert_eq!((running(world), ordered(world)), (replicas, vec![]), "{case}");
+}
+
+#[test]
+fn updates_and_rollbacks_take_one_download() {
+    let cases = [
+        "replicas=8",
+        "replicas=8 order=start-first",
+        "replicas=2",
+        "replicas=2 port=80",
+        "replicas=4 port=80 order=start-first",
+        "replicas=3 cpus=3 parallelism=0",
+        "replicas=4 max=1",
+        "replicas=1 volume=data",
+        "mode=global",
+        "mode=global port=80 order=start-first",
+    ];
+    for (seed, case) in (0..5).flat_map(|seed| cases.map(|case| (seed, case))) {
+        let mut world = deploy(unreliable(seed, 4), &format!("image=large:1 {case}"));
+        takes_one_download(&mut world, "update web image=large:2", case);
+        world
+            .hosts
+            .values_mut()
+            .for_each(|host| host.agent.downloads.clear());
+        takes_one_download(&mut world, "rollback web", case);
+    }
+}
+
+#[test]
+fn a_successor_stays_with_the_image_beside_emptier_nodes() {
+    let mut world = deploy(World::new(1, 1), "replicas=2");
+    perform(&mut world, "join n2");
+    takes_one_download(&mut world, "update web image=large", "a new node");
+}
+
+#[test]
+fn a_missing_image_stops_no_task() {
+    let cause = "due to failure to fetch the image on n1: No such image";
+    for (action, outcome) in [
+        ("pause", "update paused"),
+        ("rollback", "rollback completed: update rolled back"),
+    ] {
+        let mut world = deploy(World::new(1, 3), &format!("mode=global action={action}"));
+        play(&mut world, "update web image=missing; run 10s");
+        assert_eq!(message(&world), format!("{outcome} {cause}"));
+        assert_eq!((running(&world), world.state.tasks().len()), (3, 3));
+    }
+}
+
+#[test]
+fn a_stalled_node_is_last_and_meets_the_deadline() {
+    let mut world = deploy(World::new(1, 3), "mode=global deadline=60s");
+    set_download(&mut world, "n1", Time(i64::MAX));
+    play(&mut world, "update web image=large; run 30s; leader; run 29s");
+    assert_eq!(ordered(&world), ["n1"]);
+    perform(&mut world, "run 2s");
+    let paused = "update paused due to the progress deadline: n1 was fetching the image for 1m0s";
+    assert_eq!((message(&world).as_str(), running(&world)), (paused, 3));
+    set_download(&mut world, "n1", Time::ZERO);
+    play(&mut world, "update web; run 3s");
+    assert_eq!(message(&world), "update completed");
+}
+
+#[test]
+fn a_dead_node_holds_up_no_update() {
+    let mut world = deploy(World::new(1, 4), "replicas=4");
+    play(&mut world, "update web image=large; kill n4; run 60s");
+    assert_eq!(
+        (message(&world).as_str(), running(&world)),
+        ("update completed", 4)
+    );
+}
+
+#[test]
+fn only_nodes_that_keep_the_service_may_fetch() {
+    let mut world = deploy(World::new(1, 3), "replicas=3");
+    play(
+        &mut world,
+        "join n4; update web image=large constraint=node.id!=n3",
+    );
+    let both = ["web".to_owned(), "large".to_owned()];
+    assert_eq!(ordered(&world), ["n1", "n2"]);
+    assert_eq!(images::needed_by_node(&world.state, &"n1".into(), &both), both);
+    play(&mut world, "rollback web; run 1s");
+    assert_eq!(ordered(&world), [""; 0]);
+    assert_eq!(images::needed_by_node(&world.state, &"n1".into(), &both), ["web"]);
+}
+
+#[test]
+fn an_image_that_is_there_is_not_waited_for() {
+    let mut world = deploy(World::new(1, 1), "replicas=1");
+    play(&mut world, "image n1 large; update web image=large");
+    assert_eq!(world.state.tasks().len(), 2);
+}
+
+#[test]
+fn older_builds_update_without_fetching_ahead() {
+    for (older, fetching, upgrades) in [("n1", 0, false), ("n1", 0, true), ("n4", 3, false)] {
+        let mut world = deploy(World::new(1, 4), "mode=global");
+        world.redescribe("n1", |node| node.manager = Some(Default::default()));
+        world.redescribe(older, |node| node.description.set_feature_level(FeatureLevel::V3));
+        perform(&mut world, "update web image=large");
+        assert_eq!(ordered(&world).len(), fetching);
+        if upgrades {
+            world.redescribe(older, |node| {
+                node.description.set_feature_level(FeatureLevel::CURRENT)
+            });
+        }
+        perform(&mut world, "run 45s");
+        assert_eq!(message(&world), "update completed");
+    }
+}
