@@ -118,12 +118,16 @@ pub fn of(view: &State, event: &Event) -> Concern {
             Subject::Task(task.id.clone())
         }
         (old, Object::Service(service)) => {
-            if let Some(Object::Service(old)) = old {
-                topics.extend(
-                    ahead::concerned_nodes(view, old, service)
-                        .into_iter()
-                        .map(Topic::Node),
-                );
+            let old = match old {
+                Some(Object::Service(old)) => Some(&**old),
+                _ => None,
+            };
+            topics.extend(
+                ahead::concerned_nodes(view, old, service)
+                    .into_iter()
+                    .map(Topic::Node),
+            );
+            if let Some(old) = old {
                 topics.extend(old.networks().map(Topic::Network));
                 topics.extend(old.http.as_ref().map(|_| Topic::Ingress));
             }

@@ -75,8 +75,8 @@ pub(crate) fn with_order(state: &State, mut task: Arc<Task>) -> Arc<Task> {
     task
 }
 
-/// The nodes whose orders may change with the service.
-pub(crate) fn concerned_nodes(state: &State, old: &Service, new: &Service) -> Vec<NodeId> {
+/// The nodes whose orders may change with the service. `old` is `None` if it was created or removed.
+pub(crate) fn concerned_nodes(state: &State, old: Option<&Service>, new: &Service) -> Vec<NodeId> {
     let key = |service: &Service| {
         (
             service.meta.version,
@@ -84,12 +84,14 @@ pub(crate) fn concerned_nodes(state: &State, old: &Service, new: &Service) -> Ve
             update::is_paused(service),
         )
     };
-    if key(old) == key(new) && old.image == new.image {
+    if old.is_some_and(|old| key(old) == key(new) && old.image == new.image) {
         return Vec::new();
     }
     state
         .tasks_of_service(&new.id)
-        .filter(|task| is_serving(task) && (changes_image(old, task) || changes_image(new, task)))
+        .filter(|task| {
+            is_serving(task) && (old.is_some_and(|old| changes_image(old, task)) || changes_image(new, task))
+        })
         .map(|task| task.node_id.clone())
         .collect()
 }
