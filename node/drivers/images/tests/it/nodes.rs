@@ -35,7 +35,7 @@ pub enum Bad {
 #[derive(Default)]
 pub struct Net {
     pub nodes: Mutex<BTreeMap<String, Arc<Exchange>>>,
-    bad: Mutex<HashMap<String, Bad>>,
+    pub bad: Mutex<HashMap<String, Bad>>,
     /// Who was asked for what.
     pub asks: Mutex<Vec<(String, Ask)>>,
     /// Bytes that nodes gave, and signs of life.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use shoal_node_drivers_images::{Ask, Brought, Error, Piece, Sink};
+use shoal_node_drivers_images::{Ask, Brought, Error, Piece, Sink, Transport};
 
 use crate::nodes::{Bad, Net, Node, blobs_asked, layers, noise};
 use crate::registry::{DOCKER, INDEX, OCI, Registry};
