@@ -1,12 +1,13 @@
 //! After a rebuild, nodes receive only what changed.
 
-use crate::across_nodes::words;
+use crate::across_nodes::{self, ok, words};
 use crate::build_cache::{Door, build};
 use crate::image_access::restrict_workers;
-use crate::image_versions::{QUICK, update};
-use crate::images::{LOCAL, await_all, global, id, traffic};
+use crate::image_versions::{QUICK, SOON, update};
+use crate::images::{INSECURE, LOCAL, await_all, global, id, traffic};
 use crate::mixed_builds::earlier;
 use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{Guests, Registry, eventually};
 use std::fs::{self, File};
 use std::io::{self, Read};
 
@@ -64,4 +65,35 @@ fn mixed_builds_exchange_whole_layers() {
         deploy(&c);
         assert!(redeploy(&c, "2", Door::Buildx, &[]) > SIZE);
     }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_pushed_build_travels_as_a_delta_too() {
+    let mut c = Cluster::form_with(1, 2, INSECURE);
+    let shelf = c.world.host();
+    let registry = Registry::start_at(&shelf.address, Guests::Everybody, |program| {
+        shelf.command(program)
+    });
+    deploy(&c);
+    let (builder, worker, name) = (&c.hosts[0], &c.hosts[1], registry.name("team/app:1"));
+    let late = across_nodes::name(&c.hosts[2]);
+    ok(builder, &format!("node update --availability drain {late}"));
+    for version in ["2", "3"] {
+        fs::write(builder.dir().join("context/edit"), version).unwrap();
+        build(builder, Door::Buildx, &["-t", &name], STEPS);
+        ok(builder, &format!("push -q {name}"));
+        let digest = builder.docker_ok(&["image", "inspect", "-f", "{{index .RepoDigests 0}}", &name]);
+        let before = traffic(worker).0;
+        update(&c, &format!("--image {digest}"));
+        eventually("the worker has the image", SOON, || {
+            (id(worker, &digest) == id(builder, &name)).then_some(())
+        });
+        let received = traffic(worker).0 - before;
+        assert!(received < SIZE / 8, "{received} bytes");
+    }
+    // The worker can prove the digest.
+    drop(registry);
+    ok(builder, &format!("node update --availability active {late}"));
+    await_all(&c, "web", &id(builder, &name));
 }

@@ -21,6 +21,9 @@ const PATIENCE: Duration = Duration::from_millis(1500);
 /// The same where this node has a copy that would do.
 const PATIENCE_WITH_COPY: Duration = Duration::from_millis(500);
 
+/// By node.
+type Offers = Vec<(String, Offer)>;
+
 /// Where it came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Brought {
@@ -81,7 +84,7 @@ impl Exchange {
         if self.images.get(&asked.to_string()).is_ok() {
             return Ok(Brought::WasHere);
         }
-        let offers = self.offers(asked, transport.as_ref(), false).await;
+        let (offers, _) = self.offers(asked, transport.as_ref(), false).await;
         let Some((_, offer)) = offers.first() else {
             return Err(Error::no_such_image(asked));
         };
@@ -121,7 +124,7 @@ impl Exchange {
             return Ok(Brought::WasHere);
         }
         let asked = Asked::Name(name.clone());
-        let offers = self.offers(&asked, transport.as_ref(), here.is_some()).await;
+        let (offers, pushed) = self.offers(&asked, transport.as_ref(), here.is_some()).await;
         let held: Vec<Held> = offers
             .iter()
             .map(|(node, offer)| Held {
@@ -152,6 +155,7 @@ impl Exchange {
                 }
                 Source::Registry => {
                     let Registry::Pull(auth) = &registry else { break };
+                    self.copy_pushed(&pushed, earlier, &transport, sink).await;
                     let shared = SharedPull::new(self.clone(), transport.clone());
                     let images = self.images.among(shared);
                     match images.pull(&name, None, auth.clone(), sink).await {
@@ -164,8 +168,37 @@ impl Exchange {
         Err(last)
     }
 
-    /// What the other nodes have of what is asked for that runs on this one.
-    async fn offers(&self, asked: &Asked, transport: &dyn Transport, has_copy: bool) -> Vec<(String, Offer)> {
+    /// Copies an image by id from the node that built it, which can send deltas. The pull that follows verifies the name and
+    /// finds the layers here.
+    async fn copy_pushed(
+        &self,
+        offers: &Offers,
+        earlier: &[Digest],
+        transport: &Arc<dyn Transport>,
+        sink: &Sink,
+    ) {
+        let Some((node, offer)) = offers.iter().find(|(node, _)| transport.trusts(node)) else {
+            return;
+        };
+        let asked = Asked::Id(offer.image_id.hex().to_owned());
+        if let Err(error) = copy(
+            &self.images,
+            transport,
+            &asked,
+            earlier,
+            offer,
+            vec![node.clone()],
+            sink,
+        )
+        .await
+        {
+            tracing::warn!(node, %error, "could not copy an image from the node that pushed it");
+        }
+    }
+
+    /// What the other nodes have of what is asked for that runs on this one. The second list has offers that do not prove the
+    /// digest: a node does not keep the manifest that it pushed.
+    async fn offers(&self, asked: &Asked, transport: &dyn Transport, has_copy: bool) -> (Offers, Offers) {
         let patience = match has_copy {
             true => PATIENCE_WITH_COPY,
             false => PATIENCE,
@@ -193,7 +226,7 @@ impl Exchange {
         let runs = |platform: &Platform| platform.architecture.is_empty() || host.accepts(platform);
         let found = join_all(answers).await.into_iter().flatten();
         found
-            .filter(|(_, offer)| runs(&offer.platform) && check_asked(asked, offer).is_ok())
-            .collect()
+            .filter(|(_, offer)| runs(&offer.platform))
+            .partition(|(_, offer)| check_asked(asked, offer).is_ok())
     }
 }

@@ -193,10 +193,12 @@ impl Images {
             origin: Origin::Pulled,
             confirmed: true,
         };
-        let given = names.clone();
+        let (given, for_task) = (names.clone(), self.shared_pull.is_some());
         let present = self.blocking(move |store| {
             store.known.save();
-            if !store.view().images.contains_key(&id) {
+            // A copy by id takes the registry's manifest, so that other nodes can copy it by digest.
+            let is_copy = for_task && store.view().meanings_of(&id).next().is_none();
+            if is_copy || !store.view().images.contains_key(&id) {
                 return Ok(false);
             }
             store.sync_blobs()?;
