@@ -140,6 +140,8 @@ pub fn not_started(error: runtime::Error) -> StartError {
 }
 
 fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartError> {
+    runtime::selinux::drop_categories(&launch.spec)
+        .map_err(|e| because("drop the SELinux categories of the login that started the daemon")(&e))?;
     match std::fs::remove_file(&launch.exit_file) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
             return Err(because("remove the previous exit status file")(&e));

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2016,SC2154 source=/dev/null
-# Volumes get their SELinux labels after a move and after a standby's promotion.
+# Volumes get their SELinux labels after a move and after a standby's promotion. The daemons have the categories of a login.
 # debian: trixie
 # kernel: security=selinux
 # timeout: 2400
@@ -22,8 +22,12 @@ succeeds "it moves" shoal service move db.1 "${nodes[2]}"
 is "and writes there" "first moved" "$(append 2 moved)"
 
 shoal service update -d --label-add shoal.volumes.standby=10s db >/dev/null
-has_copy() { grep -rqs moved "$world"/host1/data/volumes/.standby-* && shoal service promote --dry-run db; }
-await "it has a standby" has_copy
-succeeds "which is promoted" shoal service promote -y db
+has_copy() { grep -qs moved "$world"/host1/data/volumes/.standby-*/db/dir/file && shoal service promote --dry-run db; }
+await "it has a standby" has_copy || return
+# With a healthy owner, the promotion would be another move.
+shoal-test-host kill "$world" host2
+is_down() { [ "$(shoal node inspect -f '{{.Status.State}}' "${nodes[2]}")" = down ]; }
+await "its owner is lost" is_down
+succeeds "the standby is promoted" shoal service promote -y db
 is "and is writable" "first moved promoted" "$(append 1 promoted)"
 no_denials "the cluster"

@@ -14,6 +14,7 @@ const MODULE_LABEL: &str = "system_u:object_r:shoal_module_1_t:s0";
 /// Only the reference policy has this type. `container-selinux` already has the module's rules.
 const REFERENCE_LABEL: &str = "system_u:object_r:dockerd_exec_t:s0";
 const RUNTIME_LABEL: &str = "system_u:system_r:spc_t:s0";
+const CURRENT: &str = "/proc/thread-self/attr/current";
 const AT_EXEC: &str = "/proc/thread-self/attr/exec";
 
 /// Whether the kernel has a policy, enforcing or permissive.
@@ -35,7 +36,7 @@ pub fn install_module(file: &Path) -> Result<(), String> {
     std::fs::write(file, MODULE).map_err(|e| format!("write {}: {e}", file.display()))?;
     // The domain of semodule may not read our files or write to our pipes, so it stays in ours.
     let run = || {
-        std::fs::write(AT_EXEC, std::fs::read("/proc/thread-self/attr/current")?)?;
+        std::fs::write(AT_EXEC, std::fs::read(CURRENT)?)?;
         Command::new("/usr/sbin/semodule")
             .arg("--install")
             .arg(file)
@@ -56,6 +57,26 @@ pub(crate) fn prepare_for_runtime() {
         // If this is refused, the runtime reports what it may not do.
         let _ = std::fs::write(AT_EXEC, RUNTIME_LABEL);
     }
+}
+
+/// Lowers this process, which must have one thread, to the level of a system service if `spec` is confined.
+///
+/// A login has all categories, and pipes take their creator's label. The reference policy would deny them to the container.
+pub fn drop_categories(spec: &Spec) -> std::io::Result<()> {
+    let label = spec.process().as_ref().and_then(|p| p.selinux_label().as_ref());
+    if label.is_none() {
+        return Ok(());
+    }
+    match at_low_level(&std::fs::read_to_string(CURRENT)?) {
+        Some(low) if is_valid(MODULE_LABEL) => std::fs::write(CURRENT, low),
+        _ => Ok(()),
+    }
+}
+
+/// None if the label has a single level.
+fn at_low_level(label: &str) -> Option<&str> {
+    let (_, high) = label.splitn(4, ':').nth(3)?.split_once('-')?;
+    label.strip_suffix(high)?.strip_suffix('-')
 }
 
 pub(crate) fn mount_label(spec: &Spec) -> Option<&str> {
@@ -88,5 +109,16 @@ impl Attributes {
             .iter()
             .try_for_each(|file| rustix::io::write(file, label.as_bytes()).map(drop));
         written.map_err(doing(format_args!("apply the SELinux label {label}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::at_low_level;
+
+    #[test]
+    fn only_a_range_of_levels_is_lowered() {
+        assert_eq!(at_low_level("a-b:r:t:s0-s0:c0.c1023\0"), Some("a-b:r:t:s0"));
+        assert_eq!(at_low_level("a-b:r:t:s0\0"), None);
     }
 }
