@@ -191,7 +191,8 @@ impl Peers {
             return Ok(channel.clone());
         }
         let (credentials, meant) = (self.inner.credentials.clone(), node.clone());
-        let channel = channel::lazy(&addr, move |addr| {
+        // On a slow link, the answer to a ping waits behind seconds of layer data. Calls have their own timeouts.
+        let channel = channel::with_keepalive(&addr, channel::KEEPALIVE_SLOW, move |addr| {
             let (credentials, meant) = (credentials.clone(), meant.clone());
             async move { credentials.connect_to(&addr, &meant).await }
         })

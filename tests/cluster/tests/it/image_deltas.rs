@@ -7,19 +7,23 @@ use crate::image_versions::{QUICK, SOON, update};
 use crate::images::{INSECURE, LOCAL, await_all, global, id, traffic};
 use crate::mixed_builds::earlier;
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::{Guests, Registry, eventually};
+use shoal_tests_harness::{Guests, Registry, eventually, run_ok};
 use std::fs::{self, File};
 use std::io::{self, Read};
 
 const SIZE: u64 = 8 << 20;
 const STEPS: &str = "COPY . /app";
 
-/// Builds on the first host, as `redeploy` does.
-fn deploy(c: &Cluster) {
+fn write_noise(c: &Cluster, name: &str, size: u64) {
     let context = c.hosts[0].dir().join("context");
     fs::create_dir_all(&context).unwrap();
-    let mut noise = File::open("/dev/urandom").unwrap().take(SIZE);
-    io::copy(&mut noise, &mut File::create(context.join("noise")).unwrap()).unwrap();
+    let mut noise = File::open("/dev/urandom").unwrap().take(size);
+    io::copy(&mut noise, &mut File::create(context.join(name)).unwrap()).unwrap();
+}
+
+/// Builds on the first host, as `redeploy` does.
+fn deploy(c: &Cluster) {
+    write_noise(c, "noise", SIZE);
     build(&c.hosts[0], Door::Buildx, &[], STEPS);
     global(c, 0, "web", LOCAL, &words(QUICK));
     await_all(c, "web", &id(&c.hosts[0], LOCAL));
@@ -96,4 +100,17 @@ fn a_pushed_build_travels_as_a_delta_too() {
     drop(registry);
     ok(builder, &format!("node update --availability active {late}"));
     await_all(&c, "web", &id(builder, &name));
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_delta_survives_a_slow_link() {
+    let c = Cluster::form(1, 1);
+    deploy(&c);
+    // The queue must not delay heartbeats so much that the worker counts as down.
+    let limit = "qdisc add dev eth0 root tbf rate 1500kbit burst 32k latency 300ms";
+    run_ok(c.hosts[0].command("tc").args(words(limit)));
+    write_noise(&c, "more", SIZE / 5);
+    let received = redeploy(&c, "2", Door::Buildx, &[]);
+    assert!(received < SIZE / 2, "{received} bytes");
 }

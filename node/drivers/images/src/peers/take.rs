@@ -13,10 +13,10 @@ use crate::peers::exchange::Pull;
 use crate::peers::{Ask, Piece, Pieces, Transport};
 use crate::pull::download::{ChunkSender, chunk_channel, write};
 
-/// Another node has so long to begin.
+/// Another node has so long to begin, if the registry can serve the blob instead.
 const OPEN: Duration = Duration::from_secs(2);
 /// Nothing moves for so long: another source is tried.
-const STALL: Duration = Duration::from_secs(10);
+pub(super) const STALL: Duration = Duration::from_secs(10);
 /// Pieces on their way to the disk, and bytes of them.
 pub(super) const PIECES: usize = 16;
 pub(super) const BYTES: usize = 1 << 20;
@@ -89,12 +89,14 @@ pub(super) async fn small(
 
 async fn open(transport: &dyn Transport, node: &str, ask: Ask) -> Result<Pieces> {
     let digest = ask.digest.clone();
-    match timeout(OPEN, transport.read(node, ask)).await {
+    // On a slow link, the response waits behind the data of other layers.
+    let limit = if ask.manifest.is_some() { OPEN } else { STALL };
+    match timeout(limit, transport.read(node, ask)).await {
         Ok(opened) => opened,
         Err(_) => {
             transport.shun(node);
             Err(Error::Unreachable(format!(
-                "node {node} did not respond to the request for blob {digest} within {OPEN:?}"
+                "node {node} did not respond to the request for blob {digest} within {limit:?}"
             )))
         }
     }

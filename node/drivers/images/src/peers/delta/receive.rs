@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -14,14 +13,12 @@ use tokio::time::timeout;
 
 use super::{Base, open_blob};
 use crate::images::Images;
-use crate::peers::take::{BYTES, PIECES, receive_up_to};
+use crate::peers::take::{BYTES, PIECES, STALL, receive_up_to};
 use crate::peers::{Ask, Pieces, Transport};
 use crate::pull::download::{Chunks, chunk_channel};
 
 /// Nodes that are asked for each base.
 const NODES_MAX: usize = 3;
-/// For the whole search.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER: usize = 120 << 10;
 
 /// A delta that a node has begun to send.
@@ -59,7 +56,7 @@ pub(in crate::peers) async fn request<'a>(
         }
         None
     };
-    timeout(REQUEST_TIMEOUT, search).await.ok()?
+    timeout(STALL, search).await.ok()?
 }
 
 async fn begin(transport: &dyn Transport, node: &str, blob: &Descriptor, base: &Base) -> Result<Pieces> {
