@@ -1,6 +1,7 @@
 //! Tasks that may not stay on their node, and tasks whose end the managers record because their node cannot.
 
 use crate::draft::Draft;
+use crate::images::ahead;
 use crate::node_loss::Policy;
 use crate::scheduler::filter::disk;
 use crate::step::earliest;
@@ -21,11 +22,18 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         .filter(|_| is_desired(task) && !is_over(task))?;
     let is_unstarted =
         occupies(task) && task.status.state < TaskState::Running && task.status.container.is_none();
+    // New constraints that come with a new image apply in the replica's turn: the image may be missing, or slow to arrive.
+    let awaits_update = || {
+        task.slot != 0
+            && ahead::is_serving(task)
+            && ahead::has_other_image(service, task)
+            && constraint::satisfies(node, &task.spec)
+    };
     if crate::standby::tasks::evicts(state, task) {
         Some(StopReason::Promoted)
     } else if node.spec.availability == Availability::Drain {
         Some(StopReason::NodeDrained)
-    } else if !constraint::satisfies(node, &service.spec.task_template) {
+    } else if !constraint::satisfies(node, &service.spec.task_template) && !awaits_update() {
         Some(StopReason::Constraints)
     } else if crate::moves::evicts(state, task) || crate::volumes::is_misplaced(state, task) {
         Some(StopReason::Moved)

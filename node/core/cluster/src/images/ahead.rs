@@ -22,7 +22,11 @@ pub(crate) enum Fetch<'a> {
 
 /// Whether the service is being updated to another image than that of `old`.
 fn changes_image(service: &Service, old: &Task) -> bool {
-    if old.spec_version == service.spec_version || service.spec.mode.is_job() || update::is_paused(service) {
+    !update::is_paused(service) && has_other_image(service, old)
+}
+
+pub(crate) fn has_other_image(service: &Service, old: &Task) -> bool {
+    if old.spec_version == service.spec_version || service.spec.mode.is_job() {
         return false;
     }
     match service.image.as_deref() {

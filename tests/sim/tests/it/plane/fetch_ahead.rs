@@ -181,3 +181,14 @@ fn older_builds_update_without_fetching_ahead() {
         assert_eq!(message(&world), "update completed");
     }
 }
+
+#[test]
+fn new_constraints_wait_for_the_new_image() {
+    let mut world = deploy(World::new(1, 1), "replicas=2 order=start-first");
+    perform(&mut world, "join n2");
+    takes_one_download(
+        &mut world,
+        "update web image=large constraint=node.id!=n1",
+        "a move",
+    );
+}

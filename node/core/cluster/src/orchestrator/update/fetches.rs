@@ -6,7 +6,7 @@ use super::status::Cause;
 use crate::images::ahead::{self, Fetch};
 use crate::orchestrator::Slot;
 use shoal_api_types::durations;
-use shoal_raft_objects::{Node, Service, Task, Time};
+use shoal_raft_objects::{Node, Service, ServiceImage, Task, Time};
 use shoal_raft_store::State;
 
 /// The fetches that an update depends on.
@@ -63,10 +63,16 @@ pub(crate) fn awaited_fetch(state: &State, service: &Service, slot: &Slot) -> Op
 
 fn of_slot<'a>(
     state: &'a State,
-    service: &Service,
+    service: &'a Service,
     slot: &'a Slot,
 ) -> Option<(&'a Task, &'a Node, Fetch<'a>)> {
     let old = slot.tasks.iter().rfind(|task| ahead::is_serving(task))?;
-    let node = ahead::node(state, service, old)?;
+    let Some(node) = ahead::node(state, service, old) else {
+        // This node is not asked, but no other could fetch a missing image either.
+        let ServiceImage::Missing(error) = service.image.as_deref()? else {
+            return None;
+        };
+        return Some((old, state.node(&old.node_id)?, Fetch::Failed(error)));
+    };
     Some((old, node, ahead::progress(state, service, old, node)))
 }
