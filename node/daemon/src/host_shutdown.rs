@@ -14,12 +14,16 @@ use shoal_node_os::file;
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
+use std::process::Output;
 use std::time::Duration;
+use tokio::signal::unix::SignalKind;
 
 /// A file in the exec root with the path of the data root that its containers belong to.
 const DATA_ROOT_FILE: &str = "data-root";
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Time for everything but stopping the containers.
 const STOP_MARGIN: Duration = Duration::from_secs(30);
 
@@ -39,13 +43,24 @@ pub async fn is_in_progress() -> bool {
         .arg("is-system-running")
         .env_remove("NOTIFY_SOCKET")
         .kill_on_drop(true);
-    let output = tokio::time::timeout(SYSTEMCTL_TIMEOUT, systemctl.output()).await;
+    let output = tokio::time::timeout(SYSTEMCTL_TIMEOUT, output_despite_sigterm(systemctl)).await;
     match output.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(output) => output.stdout.trim_ascii() == b"stopping",
         Err(error) => {
             tracing::warn!(%error, "could not run systemctl is-system-running");
             false
         }
+    }
+}
+
+/// systemd stops a scope by signalling its processes until it finds no new one, which can include this command.
+async fn output_despite_sigterm(mut command: tokio::process::Command) -> std::io::Result<Output> {
+    loop {
+        let output = command.output().await?;
+        if output.status.signal() != Some(SignalKind::terminate().as_raw_value()) {
+            return Ok(output);
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 

@@ -34,6 +34,8 @@ start "the daemon starts without its holder"
 await "the port returns" served
 await "and so does the way out" reaches_outside
 
+# With this priority, the daemon starts systemctl while systemd is still signalling its scope.
+chrt --all-tasks --fifo --pid 1 "$(cat "$runtime/shoald.pid")"
 systemctl stop "user@$(id -u ann).service"
 succeeds "the container got its stop signal, and saw a later mount" test -e /srv/later/stopped
 succeeds "the manual's command deletes the data" as_ann 'unshare --map-auto --map-root-user rm -rf ~/.local/share/shoal'
