@@ -4,7 +4,7 @@ use serde_json::Value;
 use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{Host, eventually, run_ok};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, UdpSocket};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn collector(e: &mut Engine, down: bool) -> (u16, Shared) {
         ..Collector::default()
     }));
     let shared = state.clone();
-    let serve = move |stream: std::net::TcpStream| {
+    let serve = move |stream: TcpStream| {
         let (mut stream, mut head) = (BufReader::new(stream), String::new());
         while !head.ends_with("\r\n\r\n") {
             stream.read_line(&mut head).ok().filter(|count| *count > 0)?;
@@ -128,6 +128,10 @@ fn records_outlast_stop_removal_and_a_killed_daemon() {
     run_with_splunk(&e, port, "--name=removed", "seq 1501 1600");
     e.ok(&["rm", "removed"]);
     host(&mut e).kill();
+    // The collector serves in order. A request that the dead daemon left in its queue must still be refused.
+    let mut last = host(&mut e).within(|| TcpStream::connect(("127.0.0.1", port)).expect("the collector"));
+    last.write_all(b"\r\n\r\n").expect("a request");
+    last.read_to_end(&mut Vec::new()).expect("its end");
     collector.lock().expect("state").down = false;
     host(&mut e).start();
 
