@@ -183,7 +183,8 @@ fn survives_its_leaders(builds: &[Option<PathBuf>]) {
     ];
     c.hosts[0].docker_ok(&update);
     eventually("a rolling update is complete", 3 * LIMIT, || {
-        let state = ["service", "inspect", "--format", "{{.UpdateStatus.State}}", "web"];
+        let format = "{{if .UpdateStatus}}{{.UpdateStatus.State}}{{end}}";
+        let state = ["service", "inspect", "--format", format, "web"];
         (c.hosts[1].docker_ok(&state) == "completed").then_some(())
     });
     c.await_running(2, "probe", 3, LIMIT);

@@ -138,7 +138,8 @@ fn lost_tasks_keep_their_version_in_a_paused_update() {
     c.sleepers(0, "web", 3, &[]);
     ok(&c.hosts[0], "node update --availability active host1");
     ok(&c.hosts[0], "service update -d --entrypoint /missing web");
-    await_output(&c, "service inspect -f {{.UpdateStatus.State}} web", "paused");
+    let state = "service inspect -f {{with.UpdateStatus}}{{.State}}{{end}} web";
+    await_output(&c, state, "paused");
     c.hosts[1].crash();
     eventually("two replicas run on the manager", LIMIT, || {
         (c.spread(0, "web").get("host1") == Some(&2)).then_some(())
