@@ -1,12 +1,13 @@
 //! A task's image on this node.
 
 use crate::TaskRunner;
+use shoal_api_backend::{Error, Result};
 use shoal_api_types::auth::AuthConfig;
 use shoal_api_types::event::STACK;
 use shoal_api_types::stack_images::check_private;
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::task::image_name;
-use shoal_node_drivers_images::{Digest, Pin, Platform, Reference};
+use shoal_node_drivers_images::{self as driver, Digest, Pin, Platform, Reference};
 use shoal_node_engine::ImagesService;
 use shoal_node_peers::PeerNodes;
 use shoal_node_trust::Subject;
@@ -33,8 +34,8 @@ pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<Option<String>, 
         Some(ServiceImage::Resolved(image)) => {
             bring_resolved(runner, name, image, auth, service).await.map(Some)
         }
-        Some(ServiceImage::Missing(error)) => Err(error.clone()),
-        Some(ServiceImage::Pending) => Err("the name is not resolved yet".into()),
+        Some(ServiceImage::Missing(error)) => Err(Error::not_found(error)),
+        Some(ServiceImage::Pending) => Err(Error::not_found("the name is not resolved yet")),
         None => {
             let others = Arc::new(PeerNodes::new(runner.peers()));
             let bring = |auth| runner.images.bring(name, auth, others.clone(), service);
@@ -43,7 +44,10 @@ pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<Option<String>, 
     };
     let id = brought.map_err(|error| {
         tracing::warn!(image = %spec.image, %error, "could not get the image of a task");
-        TaskError::Fatal(format!("No such image: {}: {error}", spec.image))
+        TaskError::Fatal(match is_storage(&error) {
+            true => format!("could not store image {}: {error}", spec.image),
+            false => format!("No such image: {}: {error}", spec.image),
+        })
     })?;
     // Only a node can tell whose image it is: a spec may name it by a part of its id.
     let image = runner
@@ -55,27 +59,25 @@ pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<Option<String>, 
     let auth = spec.pull_auth.as_deref().and_then(decode);
     admit(runner, name, id.as_deref(), auth)
         .await
-        .map_err(TaskError::Fatal)?;
+        .map_err(crate::runner::fatal)?;
     Ok(id)
+}
+
+/// Whether this node's disk failed, which neither another login nor another node would change.
+fn is_storage(error: &Error) -> bool {
+    let cause = error.source.as_deref().and_then(|source| source.downcast_ref());
+    matches!(cause, Some(driver::Error::Storage { .. }))
 }
 
 /// Applies the trust policy with the task's login. The engine does so again when it creates the container, but has no login
 /// with which to fetch signatures.
-async fn admit(
-    runner: &TaskRunner,
-    name: &str,
-    id: Option<&str>,
-    auth: Option<AuthConfig>,
-) -> Result<(), String> {
+async fn admit(runner: &TaskRunner, name: &str, id: Option<&str>, auth: Option<AuthConfig>) -> Result<()> {
     let trust = runner.images.trust();
     if !trust.is_enabled() {
         return Ok(());
     }
-    let image = runner
-        .images
-        .find(id.unwrap_or(name))
-        .map_err(|error| error.to_string())?;
-    let subject = Subject::image(name, Digest::parse(&image.id).map_err(|error| error.to_string())?);
+    let image = runner.images.find(id.unwrap_or(name))?;
+    let subject = Subject::image(name, Digest::parse(&image.id).map_err(Error::internal)?);
     let attempt = |auth| {
         let subject = subject.clone().with_auth(auth);
         async move { trust.admit(&subject).await }
@@ -89,12 +91,12 @@ async fn bring_resolved(
     image: &ResolvedImage,
     auth: Option<AuthConfig>,
     service: &str,
-) -> Result<String, String> {
+) -> Result<String> {
     let own = for_machine(image, &Platform::machine());
     let in_registry = own.is_none_or(|own| own.origin != TagOrigin::Built) && !image.digest.is_empty();
-    let parse = |text: &str| Digest::parse(text).map_err(|error| error.to_string());
+    let parse = |text: &str| Digest::parse(text).map_err(Error::internal);
     let pin = Pin {
-        name: Reference::parse(name).map_err(|error| error.to_string())?,
+        name: Reference::parse(name).map_err(Error::internal)?,
         id: own.map(|own| parse(&own.id)).transpose()?,
         digest: in_registry.then(|| parse(&image.digest)).transpose()?,
     };
@@ -112,16 +114,17 @@ async fn bring_resolved(
     };
     let deadline = Instant::now() + SILENT_NODE_TIMEOUT;
     loop {
-        let error = match with_logins(runner, name, auth.clone(), &bring).await {
-            Ok(id) => return Ok(id),
-            Err(error) => error,
+        let mut error = match with_logins(runner, name, auth.clone(), &bring).await {
+            Err(error) if !is_storage(&error) => error,
+            done => return done,
         };
         let Some(own) = own else { return Err(error) };
         if Instant::now() >= deadline || !runner.peers().is_some_and(|peers| peers.retry_shunned()) {
-            return Err(format!(
+            error.message = format!(
                 "{error} (deployed for {}/{} from node {}; `service update --force` resolves the name again)",
                 own.os, own.architecture, own.node_name
-            ));
+            );
+            return Err(error);
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
@@ -153,21 +156,21 @@ pub(crate) async fn with_logins<T, F>(
     name: &str,
     auth: Option<AuthConfig>,
     attempt: impl Fn(Option<AuthConfig>) -> F,
-) -> Result<T, String>
+) -> Result<T>
 where
-    F: Future<Output = shoal_api_backend::Result<T>>,
+    F: Future<Output = Result<T>>,
 {
     let error = match attempt(auth).await {
-        Ok(done) => return Ok(done),
-        Err(error) => error.to_string(),
+        Err(error) if !is_storage(&error) => error,
+        done => return done,
     };
     let Ok(reference) = Reference::parse(name) else {
         return Err(error);
     };
     // Registries refuse an expired login in many ways, some as if the image were missing.
     match runner.credential_helpers.login(reference.domain()).await {
-        Some(Ok(login)) => attempt(Some(login)).await.map_err(|error| error.to_string()),
-        Some(Err(why)) => Err(format!("{error}; {why}")),
+        Some(Ok(login)) => attempt(Some(login)).await,
+        Some(Err(why)) => Err(Error::new(error.class, format!("{error}; {why}"))),
         None => Err(error),
     }
 }

@@ -3,6 +3,7 @@
 use crate::TaskRunner;
 use crate::image::{decode, with_logins};
 use async_trait::async_trait;
+use shoal_api_backend::Error;
 use shoal_api_wire::dispatcher::{ImageQuery, ImageQueryKind};
 use shoal_node_agent::Peers;
 use shoal_node_core_host::task::image_name;
@@ -22,7 +23,7 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
         ImageQueryKind::Local => report = local(runner, &query.name),
         ImageQueryKind::Registry => match registry(runner, &query.name, &query.auth).await {
             Ok(digest) => report.digests.push(digest),
-            Err(error) => report.error = error,
+            Err(error) => report.error = error.message,
         },
         ImageQueryKind::Container => {
             if let Ok(container) = runner.containers.inspect(&query.name, false).await {
@@ -38,7 +39,7 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
             let admit = |auth| trust.admit_service(name, &query.image_id, auth);
             match with_logins(runner, name, decode(&query.auth), admit).await {
                 Ok(warning) => report.warning = warning.unwrap_or_default(),
-                Err(error) => report.error = error,
+                Err(error) => report.error = error.message,
             }
         }
         ImageQueryKind::Volumes => {}
@@ -93,10 +94,10 @@ fn local(runner: &TaskRunner, name: &str) -> ImageReport {
 }
 
 /// The digest that `name` has in its registry now. `auth` is the service's `X-Registry-Auth`.
-async fn registry(runner: &TaskRunner, name: &str, auth: &str) -> Result<String, String> {
+async fn registry(runner: &TaskRunner, name: &str, auth: &str) -> Result<String, Error> {
     let name = image_name(name);
     if name.starts_with("sha256:") {
-        return Err("no node has an image with this id".into());
+        return Err(Error::not_found("no node has an image with this id"));
     }
     with_logins(runner, name, decode(auth), |auth| {
         runner.images.current_digest(name, auth)

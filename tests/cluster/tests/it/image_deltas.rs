@@ -14,7 +14,7 @@ use std::io::{self, Read};
 const SIZE: u64 = 8 << 20;
 const STEPS: &str = "COPY . /app";
 
-fn write_noise(c: &Cluster, name: &str, size: u64) {
+pub fn write_noise(c: &Cluster, name: &str, size: u64) {
     let context = c.hosts[0].dir().join("context");
     fs::create_dir_all(&context).unwrap();
     let mut noise = File::open("/dev/urandom").unwrap().take(size);

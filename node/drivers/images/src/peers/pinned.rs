@@ -35,14 +35,15 @@ impl Exchange {
             }
             // A copy by digest keeps the index and the repository digest. An image that was built and then pushed is offered by
             // id only, since its node does not keep the pushed manifest.
-            if let Some(name) = &by_digest
-                && self
-                    .bring_name(name, earlier, Registry::Skip, transport.clone(), &sink)
-                    .await
-                    .is_ok()
-                && self.images.get(id.as_str()).is_ok()
-            {
-                return Ok((id.clone(), Brought::Copied));
+            if let Some(name) = &by_digest {
+                let copied = self.bring_name(name, earlier, Registry::Skip, transport.clone(), &sink);
+                match copied.await {
+                    Ok(_) if self.images.get(id.as_str()).is_ok() => {
+                        return Ok((id.clone(), Brought::Copied));
+                    }
+                    Err(error @ Error::Storage { .. }) => return Err(error),
+                    _ => {}
+                }
             }
             match self
                 .bring_id(&Asked::Id(id.hex().to_owned()), earlier, &transport, &sink)
@@ -50,6 +51,8 @@ impl Exchange {
             {
                 Ok(brought) => return Ok((id.clone(), brought)),
                 Err(Error::NotFound(_)) => error = Error::NotFound(format!("no reachable node offers {id}")),
+                // Another source would fill the disk again, and its error could hide this one.
+                Err(error @ Error::Storage { .. }) => return Err(error),
                 Err(other) => error = other,
             }
         }

@@ -141,7 +141,7 @@ pub fn error(e: driver::Error) -> Error {
         E::Conflict(_) => Class::Conflict,
         _ => Class::System,
     };
-    Error::new(class, e.to_string())
+    Error::from_source(class, e)
 }
 
 /// In the driver's words.

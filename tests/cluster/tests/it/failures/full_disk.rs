@@ -1,11 +1,15 @@
-//! A daemon whose whole data root has neither a free block nor a free inode.
+//! A daemon whose data root runs out of blocks or inodes.
 
-use crate::across_nodes::{ok, words};
+use crate::across_nodes::{has, ok, words};
+use crate::build_cache::{Door, build};
 use crate::conditions::{Mounted, await_listed};
+use crate::image_deltas::write_noise;
+use crate::image_versions::SOON;
+use crate::images::{LOCAL, await_all, global, id};
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, run_ok};
+use shoal_tests_harness::{Host, eventually, run_ok};
 use std::fs::{self, File};
-use std::io::{ErrorKind, copy, repeat};
+use std::io::{ErrorKind, Read, copy, repeat};
 use std::process::Command;
 
 fn move_to_small_disk(host: &mut Host) -> Mounted {
@@ -37,6 +41,13 @@ fn fill(disk: &Mounted) {
         ErrorKind::StorageFull
     );
     assert!((0..4000).any(|number| File::create(directory.join(number.to_string())).is_err()));
+}
+
+fn leave_free(disk: &Mounted, bytes: u64) {
+    let free = run_ok(Command::new("df").args(words("-B1 --output=avail")).arg(&disk.0));
+    let free: u64 = free.split_whitespace().last().unwrap().parse().unwrap();
+    let mut blocks = File::create(disk.0.join("filler/blocks")).unwrap();
+    copy(&mut repeat(1).take(free - bytes), &mut blocks).unwrap();
 }
 
 #[test]
@@ -79,4 +90,26 @@ fn a_daemon_starts_and_frees_space_on_a_full_disk() {
         }
         host.kill();
     }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_task_names_the_disk_that_cannot_take_its_image() {
+    let mut c = Cluster::form(1, 1);
+    let disk = move_to_small_disk(&mut c.hosts[1]);
+    c.await_ready(2);
+    // More than the condition `disk-full` needs to end, or the worker might get no further task.
+    leave_free(&disk, 12 << 20);
+    let manager = &c.hosts[0];
+    write_noise(&c, "noise", 16 << 20);
+    build(manager, Door::Classic, &[], "COPY . /app");
+    global(&c, 0, "web", LOCAL, &["--no-resolve-image"]);
+    let errors = eventually("the worker's task is rejected", SOON, || {
+        let errors = ok(manager, "service ps --no-trunc --format {{.Error}} web");
+        errors.to_lowercase().contains("no space left").then_some(errors)
+    });
+    has(&errors, "could not store image");
+
+    fs::remove_dir_all(disk.0.join("filler")).unwrap();
+    await_all(&c, "web", &id(manager, LOCAL));
 }
