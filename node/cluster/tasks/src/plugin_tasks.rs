@@ -132,7 +132,6 @@ async fn require(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<
     let plugin = find(runner, task, spec)
         .await?
         .ok_or_else(|| fatal("plugin removed"))?;
-    // By a user, or by the upgrade of a cancelled task.
     let is_replaced = spec
         .digest()
         .is_some_and(|digest| !plugin.plugin_reference.ends_with(digest));
@@ -142,7 +141,19 @@ async fn require(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<
     }
 }
 
+/// The upgrade of a cancelled task cannot always be interrupted, and may replace the version that [`install`] has found.
 pub(crate) async fn start(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<(), TaskError> {
+    // This waits for such an upgrade, because the changes of a plugin take turns.
+    let outcome = apply_state(runner, task, spec).await;
+    let installed = find(runner, task, spec).await?;
+    if installed.is_none_or(|plugin| is_current(&plugin, spec)) {
+        return outcome;
+    }
+    install(runner, task, spec).await?;
+    apply_state(runner, task, spec).await
+}
+
+async fn apply_state(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<(), TaskError> {
     let plugin = require(runner, task, spec).await?;
     set_enabled(runner.managed_plugins.as_ref(), &plugin.id, !spec.disabled)
         .await

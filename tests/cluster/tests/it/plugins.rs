@@ -14,7 +14,8 @@ fn docker(host: &Host, line: &str) -> String {
     host.docker_ok(&line.split(' ').collect::<Vec<_>>())
 }
 
-/// Pushes the recording plugin, which runs this machine's Python. The version `broken` does not start.
+/// Pushes the recording plugin, which runs this machine's Python. The version `broken` does not start, and
+/// `slow` stops only when its FIFO `/stopping` has had a writer.
 fn push(host: &Host, name: &str, version: &str) {
     let script = "import os, sys; print(os.path.realpath(sys.executable), os.path.realpath(sys.base_prefix))";
     let found = run_ok(Command::new("python3").args(["-c", script]));
@@ -32,9 +33,14 @@ fn push(host: &Host, name: &str, version: &str) {
     let root = source.join("rootfs");
     std::fs::create_dir_all(&root).expect("a directory");
     std::fs::write(source.join("config.json"), config.to_string()).expect("a file");
+    let recorder = include_str!("../../../differential/plugins/recorder.py");
     let recorder = match version {
-        "broken" => "raise SystemExit(1)",
-        _ => include_str!("../../../differential/plugins/recorder.py"),
+        "broken" => "raise SystemExit(1)".into(),
+        "slow" => recorder.replace(
+            "lambda *_: os._exit(0)",
+            "lambda *_: (os.mkfifo('/stopping'), open('/stopping'), os._exit(0))",
+        ),
+        _ => recorder.into(),
     };
     std::fs::write(root.join("recorder.py"), recorder).expect("a file");
     for name in ["lib", "lib64"] {
@@ -184,4 +190,53 @@ fn a_failed_upgrade_is_shown_resumed_and_rolled_back() {
     }
     shoal(manager, "service rollback plugin-rec");
     all_run("two");
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_rollback_undoes_an_upgrade_that_ends_after_its_task() {
+    let c = Cluster::form_with(1, 0, INSECURE);
+    let host = &c.hosts[0];
+    let registry = Registry::start_at(&host.address, Guests::Everybody, |program| host.command(program));
+    let remote = registry.name("rec:1");
+    let install = format!("plugin install --cluster --grant-all-permissions --alias rec {remote}");
+    push(host, &remote, "slow");
+    shoal(host, &install);
+    push(host, &remote, "two");
+    shoal(host, &format!("{install} --detach"));
+    let fifo = eventually("the upgrade stops the plugin", LIMIT, || {
+        let found = run(Command::new("find")
+            .arg(host.data_root())
+            .args(["-name", "stopping"]));
+        String::from_utf8_lossy(&found.stdout)
+            .lines()
+            .next()
+            .map(str::to_owned)
+    });
+
+    shoal(host, "service rollback --detach plugin-rec");
+    let service = || host.api("GET", "/services/plugin-rec", None).json();
+    let tasks = r#"/tasks?filters={"runtime":["plugin"]}"#;
+    eventually(
+        "the rollback's task has found its version installed",
+        LIMIT,
+        || {
+            let tasks = host.api("GET", tasks, None).json();
+            let is_past_install = |task: &serde_json::Value| {
+                let state = task["Status"]["State"].as_str().unwrap_or_default();
+                task["DesiredState"] == "running" && ["starting", "running", "failed"].contains(&state)
+            };
+            let tasks = tasks.as_array()?;
+            (tasks.len() >= 3 && tasks.iter().any(is_past_install)).then_some(())
+        },
+    );
+    // On a slow machine the plugin was killed meanwhile. Opening for reading too never blocks.
+    let _writer = std::fs::File::options().read(true).write(true).open(fifo);
+    let state = eventually("the rollback ends", LIMIT, || {
+        let state = service()["UpdateStatus"]["State"].as_str()?.to_owned();
+        (state != "rollback_started").then_some(state)
+    });
+    assert_eq!(state, "rollback_completed");
+    let found = docker(host, "plugin inspect -f {{.Config.Description}},{{.Enabled}} rec");
+    assert_eq!(found, "slow,true");
 }
