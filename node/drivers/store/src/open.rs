@@ -47,6 +47,7 @@ impl Store {
         let filesystem = filesystem.map_err(|e| Error::storage("open", &paths.layers, e))?;
         let trash = Trash::new(paths.trash.clone());
         let store = Store {
+            syncing_layers: Mutex::default(),
             sync_schedule: Mutex::default(),
             filesystem,
             mount: Mount::of(&paths.layers),

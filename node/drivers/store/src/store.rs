@@ -25,6 +25,8 @@ pub struct Store {
     pub(crate) syncing: Mutex<()>,
     /// See [`Store::exclude_collections`]. Taken before every other lock.
     pub(crate) collecting: Mutex<()>,
+    /// Held for a whole sync of layers: the kernel reports a failure to only one caller, and a layer is marked only once.
+    pub(crate) syncing_layers: Mutex<()>,
     pub(crate) sync_schedule: Mutex<SyncSchedule>,
     /// Open from the beginning on: it hears of each failure of the disk since then.
     pub(crate) filesystem: File,

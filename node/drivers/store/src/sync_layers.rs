@@ -35,6 +35,7 @@ impl Store {
 
     /// All unpacked layers that are in the store are on the disk then.
     pub fn sync_layers(&self) -> Result<()> {
+        let _syncing = self.syncing_layers.lock();
         let made = {
             let state = self.state.lock();
             let made = state.unsynced_layers.iter().filter_map(|(chain, how)| match how {

@@ -87,6 +87,21 @@ async fn they_come_to_the_disk_by_themselves_and_when_asked() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+async fn concurrent_syncs_all_succeed() {
+    let root = tempfile::tempdir().expect("dir");
+    let images = open(root.path());
+    for number in 0..16 {
+        import(&images, archive(&[file("a", &[number])]), &format!("v{number}")).await;
+        if number % 4 == 3 {
+            let (first, second) = tokio::join!(images.sync_layers(), images.sync_layers());
+            first.and(second).expect("sync");
+        }
+    }
+    assert_eq!(counts(root.path()), (16, 0));
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn an_import_does_not_wait_for_the_background_sync() {
     let root = tempfile::tempdir().expect("dir");
     // Holds the first sync until the test sends.
