@@ -86,6 +86,7 @@ pub(crate) fn thaw(group: &Path) {
 
 /// Kills the members of those trees that exist, and removes the trees.
 pub(crate) fn remove(groups: &[PathBuf]) {
+    groups.iter().for_each(|group| thaw(group));
     let begun = Instant::now();
     for group in groups.iter().filter(|group| group.is_dir()) {
         // The kernel releases the cgroup of a killed process asynchronously.

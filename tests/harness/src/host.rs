@@ -212,7 +212,6 @@ impl Host {
 
     /// The host is gone at once: daemon, shims and containers.
     pub fn crash(&mut self) {
-        self.remember();
         for _ in 0..50 {
             // A daemon that was just spawned is not in the namespace yet.
             let mut pids = self.processes();
@@ -231,6 +230,8 @@ impl Host {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
+        // Only now, because a daemon that was starting may just have chosen its id.
+        self.remember();
     }
 
     /// Everything that lives in the host's network namespace (daemon and shims; containers are their children).

@@ -1,7 +1,7 @@
 //! What a daemon that ends leaves in the kernel: what its containers need, and nothing without any.
 
 use shoal_tests_conformance::{Engine, IMAGE};
-use shoal_tests_harness::{Host, run_ok};
+use shoal_tests_harness::{Host, World, busybox_tar, run_ok};
 use std::path::{Path, PathBuf};
 
 fn tables(host: &Host) -> String {
@@ -46,4 +46,21 @@ fn a_stopped_daemon_leaves_containers_what_they_need_and_nothing_else() {
     });
     assert_eq!(code, Some(1), "{}", host.log());
     assert_eq!(host.cgroups_named(&parent), [""; 0].map(PathBuf::from));
+}
+
+/// Backups and standby copies freeze containers, so any of their tests may end with a frozen one.
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_discarded_test_host_leaves_no_frozen_container() {
+    let mut world = World::new();
+    let mut host = world.host();
+    host.start();
+    host.docker_ok(&["import", busybox_tar().to_str().unwrap(), IMAGE]);
+    host.docker_ok(&["run", "-d", "--name", "frozen", IMAGE, "sleep", "1000"]);
+    host.docker_ok(&["pause", "frozen"]);
+    let mut groups = host.cgroups_named(&format!("shoal-{}", host.short_id().unwrap()));
+    assert!(!groups.is_empty());
+    drop(host);
+    groups.retain(|group| group.exists());
+    assert_eq!(groups, [""; 0].map(PathBuf::from));
 }
