@@ -1,7 +1,9 @@
 # shellcheck shell=bash disable=SC2154
 # boot: own
+# clock: slow
 # A reboot stops containers in parallel, each with its stop signal and timeout, and restart policies bring them back: first with
 # a running daemon, then with one that was stopped and has a broken configuration file.
+# The clock is slow because an emulated CPU needs most of the 5 s that the limit allows beyond the stop timeout.
 stop_timeout=8
 
 is_running() { [ "$(shoal inspect -f '{{.State.Status}}' "$1")" = running ]; }
