@@ -7,8 +7,8 @@ use crate::images::{LOCAL, await_all, global, id};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{busybox_tar, eventually};
 use shoal_tests_registry::{Layer, OCI, Registry, digest_of};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 /// Runs `web` on every node, until the manager knows that it does.
 fn deploy(c: &Cluster) {
@@ -27,6 +27,53 @@ fn await_explained(c: &Cluster, text: &str) -> String {
     })
 }
 
+/// Publishes `app:2`, and returns its id. Its download stalls until the flag is set.
+fn publish_stalling(c: &Cluster, registry: &Mutex<Registry>) -> (String, Arc<AtomicBool>) {
+    // The padding makes it a layer that no node has.
+    let tar = [std::fs::read(busybox_tar()).expect("an archive"), vec![0; 512]].concat();
+    let path = format!("/v2/app/blobs/{}", digest_of(&tar));
+    let open = Arc::new(AtomicBool::new(false));
+    let architecture = ok(&c.hosts[0], "version -f {{.Server.Arch}}");
+    let mut registry = registry.lock().expect("the registry");
+    registry.gates.insert(path, (4096, open.clone()));
+    let (id, _) = registry.image("app", "2", OCI, &architecture, &[Layer::plain(tar)]);
+    (id, open)
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_replica_that_changes_its_node_outlasts_the_download() {
+    let mut c = Cluster::form_with(1, 1, INSECURE);
+    let outside = c.world.host();
+    let (address, registry) = outside.within(|| Registry::default().serve_at(&outside.address));
+    build(&c.hosts[0], LOCAL, 1);
+    let options = "--no-resolve-image --stop-signal KILL --constraint node.role==manager";
+    ok(
+        &c.hosts[0],
+        &format!("service create -d --name web {options} {LOCAL} sleep 100000"),
+    );
+    c.await_running(0, "web", 1, SOON);
+    let old = containers(&c);
+
+    let (new, open) = publish_stalling(&c, &registry);
+    let moves = "--constraint-rm node.role==manager --constraint-add node.role==worker";
+    update(&c, &format!("--image {address}/app:2 {moves}"));
+    await_explained(&c, "host2 is fetching the image");
+    c.hosts[0].stop();
+    c.hosts[0].start();
+    await_explained(&c, "host2 is fetching the image");
+    assert_eq!(containers(&c), old);
+
+    open.store(true, Ordering::SeqCst);
+    await_explained(&c, "update completed");
+    let now = containers(&c);
+    assert_eq!(now[0], "");
+    assert_eq!(
+        ok(&c.hosts[1], &format!("inspect -f {{{{.Image}}}} {}", now[1])),
+        new
+    );
+}
+
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn old_tasks_outlast_a_registry_that_fails_or_stalls() {
@@ -43,18 +90,7 @@ fn old_tasks_outlast_a_registry_that_fails_or_stalls() {
     );
     assert_eq!(containers(&c), old);
 
-    // The padding makes it a layer that no node has.
-    let tar = [std::fs::read(busybox_tar()).expect("an archive"), vec![0; 512]].concat();
-    let (path, open) = (
-        format!("/v2/app/blobs/{}", digest_of(&tar)),
-        Arc::new(AtomicBool::new(false)),
-    );
-    let architecture = ok(&c.hosts[0], "version -f {{.Server.Arch}}");
-    let (new, _) = {
-        let mut registry = registry.lock().expect("the registry");
-        registry.gates.insert(path, (4096, open.clone()));
-        registry.image("app", "2", OCI, &architecture, &[Layer::plain(tar)])
-    };
+    let (new, open) = publish_stalling(&c, &registry);
     update(&c, "--label-add shoal.update.progress-deadline=2s");
     await_explained(&c, "was fetching the image for 2s");
     update(&c, "--label-rm shoal.update.progress-deadline");

@@ -8,7 +8,7 @@ use crate::orchestrator::{global, update};
 use crate::scheduler::filter::disk;
 use crate::task::is_wanted;
 use shoal_raft_objects::{
-    Availability, FeatureLevel, Node, NodeId, Service, ServiceImage, Task, TaskState, image_of,
+    Availability, FeatureLevel, Node, NodeId, Service, ServiceImage, Task, TaskSpec, TaskState, image_of,
 };
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -32,11 +32,13 @@ pub(crate) fn has_other_image(service: &Service, old: &Task) -> bool {
     match service.image.as_deref() {
         Some(ServiceImage::Pending) => false,
         Some(ServiceImage::Missing(_)) => true,
-        image => {
-            image_of(&service.spec.task_template) != image_of(&old.spec)
-                || differs(image, old.image.as_deref())
-        }
+        image => is_other_image(&service.spec.task_template, image, old),
     }
+}
+
+/// Whether `spec`, resolved to `image`, runs another image than `old`.
+pub(crate) fn is_other_image(spec: &TaskSpec, image: Option<&ServiceImage>, old: &Task) -> bool {
+    image_of(spec) != image_of(&old.spec) || differs(image, old.image.as_deref())
 }
 
 /// The node of `old`, if it can fetch the service's new image and may run it. No other node receives the new login.

@@ -106,15 +106,16 @@ fn keeps_version(scene: &Scene<'_, '_>, service: &Service, old: &Task, lost: boo
     keeps && old.job_iteration.is_none() && scene.is_dirty(service, old)
 }
 
-/// During a start-first update a slot has a task of either version. The old one is not replaced, as the new one is its
-/// replacement. The new one is not replaced while the update is paused and the old one runs.
+/// During an update a slot may have a task of either version. The old one is not replaced, as the new one is its replacement.
+/// While the old one runs, the new one is not replaced if the update is paused, or if a later update takes the slot in hand.
 fn has_stand_in(scene: &Scene<'_, '_>, service: &Service, slot: &Slot, ended: &Task) -> bool {
     let mut others = slot
         .wanted()
         .filter(|other| other.id != ended.id && !is_over(other));
     others.any(|other| {
         !scene.is_dirty(service, other)
-            || (other.status.state == TaskState::Running && update::is_paused(service))
+            || (other.status.state == TaskState::Running
+                && (update::is_paused(service) || scene.is_dirty(service, ended)))
     })
 }
 

@@ -1,6 +1,6 @@
 //! When a task may start after the earlier tasks of its replica.
 
-use super::nanos;
+use super::{nanos, update};
 use crate::lease;
 use crate::node_loss::{self, relatives};
 use crate::task::{is_on_lost_node, is_wanted, occupies};
@@ -24,15 +24,18 @@ fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a A
     })
 }
 
-/// Keeps `new` from starting while an earlier task of its replica is still stopping.
+/// Keeps `new` from starting while an earlier task of its replica is still to stop.
 pub(crate) fn hold_back(state: &State, new: &mut Task) {
-    if in_the_way(state, new).next().is_some() {
+    if in_the_way(state, new).next().is_some() || update::is_staged(state, new) {
         new.desired = TaskState::Ready;
     }
 }
 
 /// The time at which a task that was held back may start; `None` while it waits without a deadline.
 pub(super) fn start_time(state: &State, task: &Task) -> Option<Time> {
+    if update::is_staged(state, task) {
+        return None;
+    }
     // The scheduler checks this for a task without a node.
     if occupies(task) && lease::rival(state, task).is_some() {
         return None;

@@ -13,7 +13,7 @@ mod fleet;
 pub(crate) mod rebalance;
 mod retry;
 mod spread;
-mod successor;
+pub(crate) mod successor;
 
 pub use failures::Failures;
 pub use fleet::{Fleet, Load};

@@ -7,7 +7,8 @@ use crate::draft::Draft;
 use crate::images::ahead::{self, Fetch};
 use crate::memory::Memory;
 use crate::task::{by_age, is_assigned, is_wanted};
-use shoal_raft_objects::{Node, StopReason, Task, TaskState};
+use crate::volumes;
+use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ pub(super) fn place(
     allows: impl Fn(&Node) -> bool,
 ) -> bool {
     let state = draft.state();
-    let Some(node) = prepared_node(state, task).filter(|node| allows(node) && !is_impaired(node)) else {
+    let Some(node) = prepared_node(state, task).filter(|node| allows(node)) else {
         return false;
     };
     if is_postponed(draft, task) {
@@ -53,11 +54,25 @@ fn prepared_node(state: &State, task: &Task) -> Option<Arc<Node>> {
         .tasks_of_slot(&task.service_id, task.slot)
         .filter(|old| is_assigned(old));
     let old = earlier.max_by(|a, b| by_age(a, b))?;
-    let node = ahead::node(state, service, old)?;
+    let node = own_node(state, service, old, task)?;
     let is_prepared = old.stop_reason == Some(StopReason::Updated)
         && ahead::progress(state, service, old, node) == Fetch::Done;
+    is_prepared.then(|| node.clone())
+}
+
+/// Whether `new` would follow `old` on its node, once that has stopped.
+pub(crate) fn can_stay(state: &State, service: &Service, old: &Task, new: &Task) -> bool {
+    own_node(state, service, old, new).is_some_and(|node| {
+        volumes::binding(state, new).is_none_or(|binding| binding.allows(node))
+            && Pipeline::new(new).admits(node, &load_without(state, &node.id, &[&old.id].into()))
+    })
+}
+
+/// The node of `old`, if it fetches ahead and is no worse a choice for `new` than any other.
+fn own_node<'a>(state: &'a State, service: &Service, old: &Task, new: &Task) -> Option<&'a Arc<Node>> {
     // New spread preferences ask for other nodes.
     let [before, after] =
-        [&old.spec, &task.spec].map(|spec| spec.placement.iter().flat_map(|p| &p.preferences));
-    (is_prepared && before.eq(after)).then(|| node.clone())
+        [&old.spec, &new.spec].map(|spec| spec.placement.iter().flat_map(|p| &p.preferences));
+    let is_spread_alike = before.eq(after);
+    ahead::node(state, service, old).filter(|node| is_spread_alike && !is_impaired(node))
 }

@@ -192,3 +192,127 @@ fn new_constraints_wait_for_the_new_image() {
         "a move",
     );
 }
+
+/// `web` runs on n1, and n2 is empty.
+fn beside_an_empty_node(world: World, options: &str) -> World {
+    let mut world = deploy(world, options);
+    perform(&mut world, "join n2");
+    world
+}
+
+/// No replica is down for a second, and none runs twice.
+fn stays_up(world: &mut World, seconds: usize, case: &str) {
+    let (replicas, mut down_since) = (running(world), None);
+    watch(world, seconds, |world| {
+        let agents = world.hosts.values().map(|host| &host.agent);
+        let containers = agents.flat_map(|agent| agent.containers()).count();
+        assert!(containers <= replicas, "{case}: a replica runs twice");
+        let down = down_since.map_or(Duration::ZERO, |since| world.now.since(since));
+        assert!(down < Duration::from_secs(1), "{case}: down for {down:?}");
+        down_since = (containers < replicas).then(|| down_since.unwrap_or(world.now));
+    });
+    assert_eq!(running(world), replicas, "{case}");
+}
+
+#[test]
+fn a_replica_that_changes_its_node_outlasts_the_download() {
+    let moves = [
+        "update web image=large constraint=node.id!=n1",
+        "pause n1; update web image=large",
+        "resource n2 cpus=64; update web image=large cpus=30",
+        "label n2 zone=b; update web image=large spread=node.labels.zone",
+    ];
+    let services = [
+        "replicas=1",
+        "replicas=2",
+        "replicas=2 parallelism=0",
+        "replicas=1 port=80",
+        "replicas=1 shoal.node-loss=at-most-once",
+    ];
+    for seed in 0..5 {
+        for (lines, options) in moves
+            .iter()
+            .flat_map(|lines| services.map(|options| (lines, options)))
+        {
+            let case = format!("{seed}: {options}; {lines}");
+            let mut world = beside_an_empty_node(unreliable(seed, 1), options);
+            play(&mut world, lines);
+            stays_up(&mut world, 30, &case);
+            assert_eq!(message(&world), "update completed", "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_failed_download_on_the_new_node_stops_no_task() {
+    for (options, outcome) in [
+        ("action=pause", "update paused due to failure"),
+        ("action=rollback", "rollback completed"),
+        ("action=continue", "update completed"),
+        ("action=continue restart-delay=0s", "update completed"),
+    ] {
+        let mut world = beside_an_empty_node(World::new(1, 1), &format!("replicas=2 {options}"));
+        play(&mut world, "pause n1; update web image=broken");
+        watch(&mut world, 12, |world| assert_eq!(running(world), 2, "{options}"));
+        assert!(
+            message(&world).starts_with(outcome),
+            "{options}: {}",
+            message(&world)
+        );
+        perform(&mut world, "update web image=large");
+        stays_up(&mut world, 30, options);
+        assert_eq!(message(&world), "update completed", "{options}");
+    }
+}
+
+#[test]
+fn a_stalled_new_node_pauses_the_update_until_it_is_resumed() {
+    let mut world = beside_an_empty_node(World::new(1, 1), "replicas=1 deadline=20s");
+    let on_n1 = |world: &World| world.hosts.values().next().unwrap().agent.running().count();
+    let arrival = world.now.after(Duration::from_secs(30));
+    set_download(&mut world, "n2", arrival);
+    play(
+        &mut world,
+        "pause n1; update web image=large; run 10s; leader; run 40s",
+    );
+    let paused = message(&world);
+    assert!(
+        paused.contains("was preparing for 20s: n2 is fetching"),
+        "{paused}"
+    );
+    assert_eq!((running(&world), on_n1(&world)), (1, 1));
+    perform(&mut world, "update web");
+    stays_up(&mut world, 5, "resumed");
+    assert_eq!((message(&world).as_str(), on_n1(&world)), ("update completed", 0));
+}
+
+#[test]
+fn a_replica_with_nowhere_to_go_keeps_running() {
+    let mut world = deploy(World::new(1, 2), "replicas=2 deadline=20s");
+    perform(&mut world, "update web image=large constraint=node.id==n9");
+    watch(&mut world, 30, |world| assert_eq!(running(world), 2));
+    assert!(
+        message(&world).contains("no suitable node"),
+        "{}",
+        message(&world)
+    );
+}
+
+#[test]
+fn new_preferences_in_a_full_cluster_update_in_place() {
+    let mut world = deploy(World::new(1, 2), "replicas=2 port=80");
+    perform(&mut world, "update web image=large spread=node.labels.zone");
+    stays_up(&mut world, 30, "in place");
+    assert_eq!(message(&world), "update completed");
+}
+
+#[test]
+fn the_loss_of_either_node_leaves_one_new_task() {
+    for fault in ["kill n1", "kill n2", "drain n1", "drain n2", "crash web"] {
+        let mut world = beside_an_empty_node(World::new(1, 1), "replicas=1");
+        play(&mut world, "pause n1; update web image=large; run 2s; join n3");
+        play(&mut world, &format!("{fault}; run 90s"));
+        let outcome = (message(&world), running(&world));
+        assert_eq!(outcome, ("update completed".into(), 1), "{fault}");
+    }
+}

@@ -1,4 +1,4 @@
-//! Start-first replacements that wait for their own old task.
+//! Start-first and staged replacements that wait for their own old task.
 //!
 //! The old task holds a host port, a reservation or one of the places that `--replicas-max-per-node` allows, and no other node
 //! can take the new one. Such a slot is updated stop-first.

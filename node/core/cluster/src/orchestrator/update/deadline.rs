@@ -18,7 +18,7 @@ pub(crate) fn progress_deadline(spec: &ServiceSpec) -> Result<Duration, Invalid>
 pub(super) fn overdue_at(service: &Service, slot: &Slot, new: &Task) -> Option<Time> {
     let limit = limit(service);
     // The wait for the old task to stop has its own bound, the stop grace period.
-    if limit.is_zero() || new.desired == TaskState::Ready {
+    if limit.is_zero() || (new.desired == TaskState::Ready && slot.wanted().count() == 1) {
         return None;
     }
     let stopped = slot.tasks.iter().filter(|task| is_over(task));

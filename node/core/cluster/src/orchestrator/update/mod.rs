@@ -10,12 +10,14 @@ mod failures;
 mod fetches;
 mod policy;
 mod postponed;
+mod staged;
 mod status;
 
 pub(crate) use deadline::progress_deadline;
 pub(crate) use failures::stops_on_failures;
 pub(crate) use fetches::awaited_fetch;
 pub(crate) use postponed::postponement;
+pub(crate) use staged::is_staged;
 pub(crate) use status::{is_paused, is_under_way};
 
 use super::slot::Slot;
@@ -87,7 +89,8 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     let mut blocked = blocked::by_old_tasks(state, slots, refused);
     blocked.retain(|(slot, _)| !fetches.delays(state, service, slot));
     dirty.retain(|slot| {
-        let overlaps = || policy.start_first && overlapping(state, service, slot).is_some();
+        let overlaps =
+            || policy.start_first && running(slot).is_some_and(|old| may_overlap(state, service, old));
         postponement(state, service, slot).is_none() && (overlaps() || !fetches.delays(state, service, slot))
     });
     // A stalled node stops the update only after the others have had their turn.
@@ -106,7 +109,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
             break;
         }
         // A task cannot be held back once it is wanted running, so another takes its place. It leaves no history.
-        replace(scene, service, slot, false);
+        replace(scene, service, slot, Order::InPlace);
         shut_down(scene.draft, &new, TaskState::Remove, StopReason::Updated);
     }
     // What does not run loses nothing by being replaced first.
@@ -118,7 +121,11 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         if scene.draft.is_full() {
             break;
         }
-        replace(scene, service, slot, policy.start_first);
+        let order = match policy.start_first {
+            true => Order::StartFirst,
+            false => Order::StopFirst,
+        };
+        replace(scene, service, slot, order);
     }
     progress.wake_at
 }
@@ -149,7 +156,11 @@ impl Progress {
         let monitored = runs && self.awaits(new.meta.entered.after(policy.monitor), now);
         let is_confirmed = runs && !task::is_on_lost_node(scene.draft.state(), &new);
         let proven = is_confirmed && !(monitored && policy.keeps_old());
-        if proven {
+        // A paused update stops no task for a version that has not run.
+        let is_due = !is_paused(service)
+            && staged::is_prepared(scene.draft.state(), &new)
+            && !new.start_after.is_some_and(|at| self.awaits(at, now));
+        if proven || is_due {
             retire_others(scene, slot, &new);
         }
         // The slot's failure was counted and tolerated. The restart policy has it now, and the update goes on.
@@ -211,26 +222,35 @@ fn look(scene: &Scene<'_, '_>, service: &Service, slot: &Slot) -> Look {
     }
 }
 
-/// The new task runs well: what it was made for may go.
+/// The new task runs well, or waits only for this: what it was made for may go.
 fn retire_others(scene: &mut Scene<'_, '_>, slot: &Slot, new: &Task) {
     for old in slot.wanted().filter(|task| task.id != new.id) {
         shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
     }
 }
 
-/// The old task, if it can be left running beside its successor.
-fn overlapping<'a>(state: &State, service: &Service, slot: &'a Slot) -> Option<&'a Arc<Task>> {
-    let running = slot.wanted().find(|task| task.status.state == TaskState::Running);
-    running.filter(|old| {
-        !has_fixed(&old.spec)
-            && !has_fixed(&service.spec.task_template)
-            && old.lease.is_none()
-            && node_loss::Policy::of(&service.spec).lease().is_none()
-            && !crate::volumes::is_exclusive(state, old)
-    })
+/// Whether the old task can be left running beside its successor.
+fn may_overlap(state: &State, service: &Service, old: &Task) -> bool {
+    !has_fixed(&old.spec)
+        && !has_fixed(&service.spec.task_template)
+        && old.lease.is_none()
+        && node_loss::Policy::of(&service.spec).lease().is_none()
+        && !crate::volumes::is_exclusive(state, old)
 }
 
-fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, start_first: bool) {
+fn running(slot: &Slot) -> Option<&Arc<Task>> {
+    slot.wanted().find(|task| task.status.state == TaskState::Running)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    StartFirst,
+    StopFirst,
+    /// Stop-first, and the new task needs the old one's room.
+    InPlace,
+}
+
+fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, order: Order) {
     let node = if slot.number == 0 {
         slot.node.clone()
     } else {
@@ -238,15 +258,19 @@ fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, start_firs
     };
     let mut new = task::new(service, slot.number, node, scene.wall(), scene.ids);
     new.by_update = true;
-    if start_first && let Some(running) = overlapping(scene.draft.state(), service, slot) {
-        // What an update before this one had begun is not waited for: two at a time, never three.
-        for old in slot.wanted().filter(|old| old.id != running.id) {
-            shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
-        }
-    } else {
-        for old in slot.wanted() {
-            shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
-        }
+    let state = scene.draft.state();
+    let overlaps =
+        order == Order::StartFirst && running(slot).is_some_and(|old| may_overlap(state, service, old));
+    let kept = running(slot)
+        .filter(|old| overlaps || (order != Order::InPlace && staged::is_needed(state, service, old, &new)));
+    // What an update before this one had begun is not waited for: two at a time, never three.
+    for old in slot
+        .wanted()
+        .filter(|old| kept.is_none_or(|kept| kept.id != old.id))
+    {
+        shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
+    }
+    if !overlaps {
         succession::hold_back(scene.draft.state(), &mut new);
     }
     scene.draft.create_task(new);
