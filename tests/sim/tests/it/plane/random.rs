@@ -138,7 +138,8 @@ fn calm(world: &mut World) {
                 mode.replicas = mode.replicas.min(Some(7));
             }
         });
-        update(world, name, "image=web cpus=0 deadline=2m");
+        // Strict replicas that name the same volume would wait for each other.
+        update(world, name, "image=web cpus=0 deadline=2m affinity=sticky");
     }
     world.run(Duration::from_secs(240));
 }
