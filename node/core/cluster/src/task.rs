@@ -3,6 +3,7 @@
 use crate::allocator;
 use crate::draft::Draft;
 use crate::node_loss::Policy;
+use crate::orchestrator::update::{is_paused, is_staged};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
     Annotations, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, StopReason, Task, TaskId, TaskSpec,
@@ -187,6 +188,9 @@ pub fn waits_for(state: &State, task: &Task) -> String {
             None => format!("the container on {node} is not healthy yet"),
         },
         _ if task.desired > TaskState::Ready => format!("{node} has not started it yet"),
+        _ if is_staged(state, task) && state.service(&task.service_id).is_some_and(|own| is_paused(own)) => {
+            "it waits for the update to be resumed".into()
+        }
         _ if task.start_after.is_some() => "it waits for the restart delay".into(),
         _ => "it waits for the task before it to stop".into(),
     }

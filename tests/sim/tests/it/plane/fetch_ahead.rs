@@ -1,7 +1,7 @@
 //! Nodes download an update's image side by side, and no replica is down meanwhile.
 
 use super::{perform, unreliable, watch};
-use shoal_node_core_cluster::{assignments, images};
+use shoal_node_core_cluster::{assignments, explain, images};
 use shoal_raft_objects::{FeatureLevel, Time};
 use shoal_tests_sim::plane::world::World;
 use std::time::Duration;
@@ -248,8 +248,12 @@ fn a_failed_download_on_the_new_node_stops_no_task() {
     for (options, outcome) in [
         ("action=pause", "update paused due to failure"),
         ("action=rollback", "rollback completed"),
-        ("action=continue", "update completed"),
-        ("action=continue restart-delay=0s", "update completed"),
+        ("action=continue", "update in progress"),
+        ("action=continue restart-delay=0s", "update in progress"),
+        (
+            "ratio=1 deadline=8s",
+            "update paused due to the progress deadline: no new task of replica",
+        ),
     ] {
         let mut world = beside_an_empty_node(World::new(1, 1), &format!("replicas=2 {options}"));
         play(&mut world, "pause n1; update web image=broken");
@@ -259,7 +263,7 @@ fn a_failed_download_on_the_new_node_stops_no_task() {
             "{options}: {}",
             message(&world)
         );
-        perform(&mut world, "update web image=large");
+        perform(&mut world, "update web image=large deadline=1m");
         stays_up(&mut world, 30, options);
         assert_eq!(message(&world), "update completed", "{options}");
     }
@@ -281,6 +285,11 @@ fn a_stalled_new_node_pauses_the_update_until_it_is_resumed() {
         "{paused}"
     );
     assert_eq!((running(&world), on_n1(&world)), (1, 1));
+    let explained = explain(&world.state, &world.service("web").unwrap());
+    assert_eq!(
+        explained.waiting[0].reason,
+        "it waits for the update to be resumed"
+    );
     perform(&mut world, "update web");
     stays_up(&mut world, 5, "resumed");
     assert_eq!((message(&world).as_str(), on_n1(&world)), ("update completed", 0));
@@ -315,4 +324,19 @@ fn the_loss_of_either_node_leaves_one_new_task() {
         let outcome = (message(&world), running(&world));
         assert_eq!(outcome, ("update completed".into(), 1), "{fault}");
     }
+}
+
+#[test]
+fn a_strict_replica_runs_until_its_paused_node_is_active() {
+    let mut world = beside_an_empty_node(World::new(1, 1), "replicas=1 volume=data affinity=strict");
+    play(&mut world, "pause n1; update web image=large");
+    stays_up(&mut world, 30, "paused");
+    let notes = explain(&world.state, &world.service("web").unwrap()).notes;
+    assert!(
+        notes.contains(&"The update of web.1 waits: node n1 is paused.".into()),
+        "{notes:?}"
+    );
+    perform(&mut world, "activate n1");
+    stays_up(&mut world, 15, "active");
+    assert_eq!(message(&world), "update completed");
 }

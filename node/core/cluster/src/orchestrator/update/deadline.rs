@@ -31,8 +31,22 @@ pub(super) fn overdue_at(service: &Service, slot: &Slot, new: &Task) -> Option<T
     )
 }
 
+/// The same for a task that repeats failed attempts. None of them counts as progress.
+pub(super) fn retries_overdue_at(service: &Service, new: &Task) -> Option<Time> {
+    let limit = limit(service);
+    let since = new.restarts_since.filter(|_| !limit.is_zero())?;
+    Some(since.max(service.meta.changed).after(limit))
+}
+
 pub(super) fn explain(state: &State, service: &Service, overdue: &Task) -> String {
     let limit = durations::format(limit(service));
+    if !overdue.by_update && overdue.restarts > 0 {
+        let why = waits_for(state, overdue);
+        return format!(
+            "no new task of replica {} was ready for {limit}: {why}",
+            overdue.slot
+        );
+    }
     let (id, word) = (&overdue.id, overdue.status.state.name());
     format!("task {id} was {word} for {limit}: {}", waits_for(state, overdue))
 }

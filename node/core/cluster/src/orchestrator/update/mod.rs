@@ -165,6 +165,13 @@ impl Progress {
         }
         // The slot's failure was counted and tolerated. The restart policy has it now, and the update goes on.
         if !new.by_update && new.restarts > 0 {
+            // It does not complete while the old version serves the replica.
+            if staged::is_staged(scene.draft.state(), &new) {
+                self.unfinished += 1;
+                if deadline::retries_overdue_at(service, &new).is_some_and(|at| !self.awaits(at, now)) {
+                    self.overdue.get_or_insert(new);
+                }
+            }
             return;
         }
         self.monitoring |= monitored;

@@ -1,4 +1,4 @@
-//! Replicas that an update leaves for later, because a fault of their node would keep the new task from starting.
+//! Replicas that an update leaves for later, because the state of their node would keep the new task from starting.
 
 use crate::node_loss;
 use crate::orchestrator::Slot;
@@ -7,7 +7,7 @@ use crate::scheduler::load_of;
 use crate::task::prototype;
 use crate::volumes;
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{Service, Task, TaskState};
+use shoal_raft_objects::{Availability, Service, Task, TaskState};
 use shoal_raft_store::State;
 
 /// Returns the reason why the slot's turn has to wait.
@@ -20,14 +20,15 @@ pub(crate) fn postponement(state: &State, service: &Service, slot: &Slot) -> Opt
         if node_loss::delay(state, task).is_some() {
             return Some(format!("node {} is down", node.display_name()));
         }
-        let fault = disk::fault(node)?;
-        (task.status.state == TaskState::Running && !fits_elsewhere(state, service, slot)).then(|| {
-            format!(
-                "node {} has the condition {}",
-                node.display_name(),
-                fault.kind.name()
-            )
-        })
+        let obstacle = match disk::fault(node) {
+            Some(fault) => format!("has the condition {}", fault.kind.name()),
+            None if node.spec.availability == Availability::Pause && volumes::is_exclusive(state, task) => {
+                "is paused".into()
+            }
+            None => return None,
+        };
+        (task.status.state == TaskState::Running && !fits_elsewhere(state, service, slot))
+            .then(|| format!("node {} {obstacle}", node.display_name()))
     })
 }
 
