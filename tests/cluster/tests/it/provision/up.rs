@@ -15,7 +15,7 @@ const UNCHANGED: &str = "No host was changed";
 fn an_interrupted_command_is_finished_and_the_cluster_grows() {
     let servers = Servers::new(4);
     // The default source, and one whose name would be shell code.
-    servers.release("target/package", "0.4.0", "");
+    servers.release("target/package", env!("CARGO_PKG_VERSION"), "");
     servers.release("it's;$(new)", "9.0.0", "echo shoald 9.0.0, commit 1; exit");
     servers.on(1, "touch /run/test/hold");
     servers.on(2, "touch /run/test/hold; echo 'echo welcome' >/etc/ssh/sshrc");
@@ -77,7 +77,7 @@ fn an_interrupted_command_is_finished_and_the_cluster_grows() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_context_works_with_ssh_settings_for_interactive_logins() {
     let servers = Servers::new(1);
-    servers.release("target/package", "0.4.0", "");
+    servers.release("target/package", env!("CARGO_PKG_VERSION"), "");
     let home = servers.laptop.dir();
     servers.configure_ssh("ControlPath shared-%r");
     // The user's open login, from before the group docker. It ends with its input.
@@ -115,7 +115,7 @@ fn the_context_works_with_ssh_settings_for_interactive_logins() {
 fn bad_hosts_and_packages_are_refused_before_any_change() {
     let servers = Servers::new(2);
     servers.configure_ssh("LogLevel QUIET");
-    let archive = servers.release("release", "0.4.0", "");
+    let archive = servers.release("release", env!("CARGO_PKG_VERSION"), "");
     let refuses = |host: &str, text: &str| {
         servers.refuses(
             &format!("swarm up --from release host1 {host}"),
