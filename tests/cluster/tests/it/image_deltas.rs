@@ -5,7 +5,7 @@ use crate::build_cache::{Door, build};
 use crate::image_access::restrict_workers;
 use crate::image_versions::{QUICK, SOON, update};
 use crate::images::{INSECURE, LOCAL, await_all, global, id, traffic};
-use crate::mixed_builds::earlier;
+use crate::mixed_builds::{earlier, earlier_is_before_0_4};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Guests, Registry, eventually, run_ok};
 use std::fs::{self, File};
@@ -63,11 +63,16 @@ fn an_edit_travels_without_its_layer() {
 
 #[test]
 #[ignore = "needs the programs of an earlier build"]
-fn mixed_builds_exchange_whole_layers() {
+fn mixed_builds_exchange_deltas_if_both_know_them() {
     for builds in [[earlier(), None], [None, earlier()]] {
         let c = Cluster::form_of_builds(&builds);
         deploy(&c);
-        assert!(redeploy(&c, "2", Door::Buildx, &[]) > SIZE);
+        let received = redeploy(&c, "2", Door::Buildx, &[]);
+        if earlier_is_before_0_4() {
+            assert!(received > SIZE, "{received} bytes");
+        } else {
+            assert!(received < SIZE / 8, "{received} bytes");
+        }
     }
 }
 

@@ -1,11 +1,15 @@
 //! Managers of two builds in one cluster. `tests/run long builds` builds the previous release, and sets `SHOAL_EARLIER` to the
-//! directory with its programs.
+//! directory with its programs. Every test that uses them has `mixed_builds` in its path.
 
 use crate::across_nodes::{has, name, ok, sh, words};
 use crate::mesh::{LIMIT, await_whole, servers};
-use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::{Host, eventually, run_ok};
+use crate::replica_move::files;
+use crate::scheduled_backups::{add_target, refused};
+use crate::standby::{await_point, lose_host};
+use shoal_tests_cluster::{Cluster, IMAGE};
+use shoal_tests_harness::{Host, Tool, eventually, run_ok};
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 /// The host still responds to other managers, but its own requests are lost.
@@ -16,6 +20,17 @@ pub fn earlier() -> Option<PathBuf> {
     Some(PathBuf::from(
         std::env::var_os("SHOAL_EARLIER").expect("SHOAL_EARLIER=FOLDER"),
     ))
+}
+
+/// Decides by the version and not by trying a feature, so that a broken feature cannot pass for a missing one.
+pub fn earlier_is_before_0_4() -> bool {
+    let text = run_ok(Command::new(earlier().unwrap().join("shoald")).arg("--version"));
+    let mut numbers = text.trim_start_matches("shoald ").split('.');
+    [(); 2].map(|()| numbers.next().and_then(|n| n.parse::<u32>().ok()).expect(&text)) < [0, 4]
+}
+
+fn shoal(host: &Host, line: &str) -> String {
+    run_ok(&mut host.shoal_command(&words(line)))
 }
 
 #[test]
@@ -228,15 +243,19 @@ fn a_container_moves_between_builds_with_its_volume() {
 
 #[test]
 #[ignore = "needs the programs of an earlier build"]
-fn no_user_builds_while_a_manager_would_drop_the_grant() {
+fn a_user_builds_only_if_all_managers_keep_the_grant() {
     for builds in [[None, earlier()], [earlier(), None]] {
         let c = Cluster::form_of_builds(&builds);
         let host = &c.hosts[usize::from(builds[0].is_some())];
         let add = "user add ci --role deployer --stack shop --allow-build";
-        let output = shoal_tests_harness::run(host.shoal_command(&[]).args(add.split(' ')));
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success(), "{text}");
-        assert!(text.contains("newer version"), "{text}");
+        if earlier_is_before_0_4() {
+            refused(host, add, "newer version");
+            continue;
+        }
+        shoal(host, add);
+        for host in &c.hosts {
+            assert_eq!(shoal(host, "user ls --format {{.Name}}={{.Build}}"), "ci=yes");
+        }
     }
 }
 
@@ -260,4 +279,67 @@ fn a_replica_moves_between_builds_with_its_volume() {
             assert!(!file(1 - to).exists());
         }
     }
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn each_build_promotes_and_restores_the_data_of_the_other() {
+    let form = |manager| {
+        let mut builds = [manager, earlier(), None].into_iter();
+        Cluster::form_prepared(1, 2, |host| {
+            host.programs = builds.next().unwrap();
+            host.install(Tool::Restic);
+        })
+    };
+    if earlier_is_before_0_4() {
+        let c = form(None);
+        add_target(&c.hosts[0], c.world.dir());
+        for label in ["shoal.volumes.standby=1s", "shoal.backup=store"] {
+            let create =
+                format!("service create -d --no-resolve-image --mount src=data,dst=/data -l {label} {IMAGE}");
+            refused(&c.hosts[0], &create, "newer version");
+        }
+        return;
+    }
+    for manager in [None, earlier()] {
+        let mut c = form(manager);
+        add_target(&c.hosts[0], c.world.dir());
+        let options = "--constraint node.role==worker --update-monitor 100ms --mount src=data,dst=/data \
+                       -l shoal.volumes.standby=1s -l shoal.volumes.max-freeze=20s -l shoal.backup=store -l shoal.backup.schedule=off";
+        c.sleepers(0, "db", 1, &words(options));
+        let mut owners = [(); 2].map(|()| promote_and_restore(&mut c));
+        owners.sort_unstable();
+        assert_eq!(owners, [1, 2]);
+    }
+}
+
+/// Backs `db` up, loses its host, and checks the standby copy and the backup on the new owner, which it returns.
+fn promote_and_restore(c: &mut Cluster) -> usize {
+    let command = |c: &Cluster, line| shoal(&c.hosts[0], line);
+    let (owner, standby) = await_point(c);
+    let [original, copy] = [owner, standby].map(|host| files(&c.hosts[host], "data").join("file"));
+    let [saved, copied] = ["saved", "copied"].map(|verb| format!("{verb} by {owner}"));
+    std::fs::write(&original, &saved).unwrap();
+    command(c, "backup run db");
+    std::fs::write(&original, &copied).unwrap();
+    await_point(c);
+
+    lose_host(c, owner);
+    command(c, "service promote -y db.1");
+    eventually("db runs on the standby", 6 * LIMIT, || {
+        (c.spread(0, "db") == [(name(&c.hosts[standby]), 1)].into()).then_some(())
+    });
+    assert_eq!(std::fs::read_to_string(&copy).unwrap(), copied);
+    c.hosts[owner].start();
+    c.await_ready(3);
+
+    command(c, "service stop db");
+    eventually("db has stopped", LIMIT, || {
+        ok(&c.hosts[standby], "ps -q").is_empty().then_some(())
+    });
+    command(c, "backup restore --force db");
+    assert_eq!(std::fs::read_to_string(&copy).unwrap(), saved);
+    command(c, "service start db");
+    c.await_running(0, "db", 1, LIMIT);
+    standby
 }

@@ -5,6 +5,8 @@ mod renewal;
 mod secrets;
 
 use crate::mesh::servers;
+use crate::mixed_builds::{earlier, earlier_is_before_0_4};
+use crate::scheduled_backups::refused;
 use shoal_api_types::ingress::{CertificateStatus, FailureReason, IngressStatus};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, Pebble, eventually, run, run_ok};
@@ -140,4 +142,35 @@ fn three_nodes_serve_https_from_one_order() {
     pebble.point("late.example", &hosts[1]);
     shoal(&hosts[0], "ingress retry late.example");
     site.await_https("late.example");
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn mixed_builds_serve_https_across_an_upgrade() {
+    if earlier_is_before_0_4() {
+        let c = Cluster::form_of_builds(&[None, earlier()]);
+        let ca = Pebble::start(&c.hosts[1], DAY);
+        let enable = format!("ingress enable --email admin@shop.example {}", ca.options);
+        refused(&c.hosts[0], &enable, "newer version");
+        return;
+    }
+    for builds in [[None, earlier()], [earlier(), None]] {
+        let mut site = Site::new(Cluster::form_of_builds(&builds), DAY);
+        // The leader orders, and the other build responds to the challenge.
+        site.pebble.point_all(&site.cluster.hosts[1]);
+        site.serve("web", "shop.example");
+        assert!(site.await_https("shop.example").contains("hello"));
+
+        let old = &mut site.cluster.hosts[usize::from(builds[0].is_none())];
+        old.stop();
+        old.programs = None;
+        old.start();
+        site.cluster.await_ready(2);
+        // Only a proxy that the upgraded daemon controls learns a new route.
+        site.serve("new", "new.example");
+        for name in ["new.example", "shop.example"] {
+            assert!(site.await_https(name).contains("hello"));
+        }
+        assert_eq!(site.pebble.orders(), 2);
+    }
 }

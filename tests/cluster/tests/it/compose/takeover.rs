@@ -2,12 +2,12 @@
 
 use super::data::{DB, holders, log};
 use super::{DEPLOY, Project, check_output};
-use crate::mixed_builds::earlier;
+use crate::mixed_builds::{earlier, earlier_is_before_0_4};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{eventually, run};
 use std::time::Duration;
 
-/// `--data-node` tied `writer`, `reader`, `migrate` and `host`, and left the others alone.
+/// Before 0.4.0, `--data-node` tied `writer`, `reader`, `migrate` and `host`, and left the others alone.
 const TIED: &str = r#"
 x-quick: &quick
   image: IMAGE
@@ -35,7 +35,7 @@ fn deploy_with_earlier_client(p: &Project<'_>, options: &str) {
 
 #[test]
 #[ignore = "needs the programs of an earlier build: tests/run long builds"]
-fn stacks_of_an_earlier_build_keep_tasks_and_data() {
+fn mixed_builds_keep_the_tasks_and_data_of_stacks() {
     let mut c = Cluster::form_of_builds(&[earlier(), earlier(), earlier()]);
     let file = TIED.replace("FOLDER", &c.world.dir().join("srv").display().to_string());
     {
@@ -44,9 +44,14 @@ fn stacks_of_an_earlier_build_keep_tasks_and_data() {
         deploy_with_earlier_client(&tied, " --data-node host3");
         deploy_with_earlier_client(&plain, "");
         // This client, with those managers.
-        removed.expect(DEPLOY, 0, &["without volume records"]);
+        if earlier_is_before_0_4() {
+            removed.expect(DEPLOY, 0, &["without volume records"]);
+            tied.expect(DEPLOY, 1, &["must stay on one node", "nothing was changed"]);
+        } else {
+            removed.expect(DEPLOY, 0, &["volume removed_data: new and empty"]);
+            tied.expect(DEPLOY, 0, &["is up to date"]);
+        }
         removed.expect("rm removed", 0, &[]);
-        tied.expect(DEPLOY, 1, &["must stay on one node", "nothing was changed"]);
     }
     let processes = |c: &Cluster| (0..3).map(|host| c.pids(host)).collect::<Vec<_>>();
     let before = processes(&c);
@@ -73,8 +78,13 @@ fn stacks_of_an_earlier_build_keep_tasks_and_data() {
         tied.expect(DEPLOY, 0, &["is up to date"]);
     });
     assert_eq!(restarted, [""; 0]);
-    plain.expect(DEPLOY, 0, &["plain_db: no restart"]);
-    plain.expect("rollback", 1, &["only changed the labels that protect its data"]);
+    if earlier_is_before_0_4() {
+        plain.expect(DEPLOY, 0, &["plain_db: no restart"]);
+        plain.expect("rollback", 1, &["only changed the labels that protect its data"]);
+    } else {
+        plain.expect(DEPLOY, 0, &["is up to date"]);
+        plain.expect("rollback", 1, &["nothing to roll back"]);
+    }
     assert_eq!(processes(&c), before);
 
     tied.edit("compose.yaml", "999", "998");

@@ -5,6 +5,7 @@ mod faults;
 mod random;
 
 use crate::across_nodes::ok;
+use crate::mixed_builds::{earlier, earlier_is_before_0_4};
 use clients::Clients;
 use faults::{Fault, heal, signal_all};
 use nix::sys::signal::Signal;
@@ -213,9 +214,10 @@ fn other_nodes_drop_the_traffic_of_a_task_that_outslept_its_lease() {
 
 #[test]
 #[ignore = "needs the programs of an earlier build"]
-fn a_container_under_an_older_shim_needs_a_restart() {
-    let mut c = Cluster::form_of_builds(&vec![crate::mixed_builds::earlier(); 2]);
+fn mixed_builds_need_a_restart_only_if_the_shim_cannot_freeze() {
+    let mut c = Cluster::form_of_builds(&vec![earlier(); 2]);
     c.sleepers(0, "db", 1, &["--mount=src=data,dst=/data"]);
+    let before = [c.pids(0), c.pids(1)];
     for host in &mut c.hosts {
         host.stop();
         host.programs = None;
@@ -228,6 +230,11 @@ fn a_container_under_an_older_shim_needs_a_restart() {
         });
     };
     update("--label-add=shoal.volumes.standby=1s");
+    if !earlier_is_before_0_4() {
+        eventually("a point", LIMIT, || status(&c.hosts[0])?.point);
+        assert_eq!([c.pids(0), c.pids(1)], before);
+        return;
+    }
     let problem = eventually("a restart is requested", LIMIT, || {
         status(&c.hosts[0])?
             .problem

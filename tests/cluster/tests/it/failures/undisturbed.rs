@@ -2,7 +2,7 @@
 
 use crate::across_nodes::ok;
 use crate::mesh::{LIMIT, servers};
-use crate::mixed_builds::earlier;
+use crate::mixed_builds::{earlier, earlier_is_before_0_4};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, eventually, run_ok};
 use std::io::{self, Read, Write};
@@ -220,7 +220,7 @@ fn stopping_all_workers_daemons_disturbs_no_task() {
 
 #[test]
 #[ignore = "needs the programs of an earlier build"]
-fn an_upgrade_node_by_node_disturbs_no_task() {
+fn an_upgrade_through_mixed_builds_disturbs_no_task() {
     let c = Cluster::form_of_builds(&vec![earlier(); 5]);
     for (node, managers) in [("host5", "4"), ("host4", "3")] {
         ok(&c.hosts[0], &format!("node demote {node}"));
@@ -229,9 +229,10 @@ fn an_upgrade_node_by_node_disturbs_no_task() {
         });
     }
     assert_undisturbed(c, |c| {
-        // Once the managers are upgraded, a daemon may take longer than the grace period.
-        let prompt = managers(c).into_iter().rev().map(|host| (host, 0));
-        for (host, seconds) in prompt.chain([3, 4, 0, 1, 2].map(|host| (host, 7))) {
+        // Once all managers run 0.4.0 or later, a daemon may take longer than the grace period.
+        let pause = if earlier_is_before_0_4() { 0 } else { 7 };
+        let first = managers(c).into_iter().rev().map(|host| (host, pause));
+        for (host, seconds) in first.chain([3, 4, 0, 1, 2].map(|host| (host, 7))) {
             c.hosts[host].stop();
             sleep(Duration::from_secs(seconds));
             c.hosts[host].programs = None;
