@@ -13,10 +13,15 @@ pub const IMAGE: &str = "shoaltest:latest";
 
 /// How often a case repeats its fault: a few times in the fast tier, `SHOAL_ROUNDS` in the long one.
 pub fn rounds(fast: usize) -> usize {
-    std::env::var("SHOAL_ROUNDS")
+    setting("SHOAL_ROUNDS", fast)
+}
+
+/// A test's size, which the environment may override.
+pub fn setting(variable: &str, default: usize) -> usize {
+    std::env::var(variable)
         .ok()
         .and_then(|n| n.parse().ok())
-        .unwrap_or(fast)
+        .unwrap_or(default)
 }
 
 pub struct Cluster {

@@ -2,22 +2,23 @@
 
 use super::{DAY, LIMIT, Site, certificate, status};
 use shoal_api_types::ingress::CertificateState;
-use shoal_tests_cluster::Cluster;
+use shoal_tests_cluster::{Cluster, setting};
 use shoal_tests_harness::{eventually, run_ok};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 #[test]
 #[ignore = "slow: tests/run long certificates"]
-fn certificates_of_two_minutes_renew_five_times_without_a_failed_request() {
-    let site = Site::new(Cluster::form(3, 0), Duration::from_secs(120));
+fn certificates_of_two_minutes_renew_without_a_failed_request() {
+    let (lifetime, renewals) = (Duration::from_secs(120), setting("SHOAL_RENEWALS", 5));
+    let site = Site::new(Cluster::form(3, 0), lifetime);
     let hosts = &site.cluster.hosts;
     site.pebble.point_all(&hosts[1]);
     site.serve("web", "shop.example");
     site.await_https("shop.example");
     let (began, mut requests, mut expiries) = (Instant::now(), 0, BTreeSet::new());
-    while expiries.len() < 6 {
-        assert!(began.elapsed() < Duration::from_secs(600), "{expiries:?}");
+    while expiries.len() <= renewals {
+        assert!(began.elapsed() < lifetime * renewals as u32, "{expiries:?}");
         expiries.extend(certificate(&hosts[0], "shop.example").not_after);
         for node in hosts {
             site.get(node, "shop.example", &site.pebble.root).unwrap();
@@ -26,7 +27,7 @@ fn certificates_of_two_minutes_renew_five_times_without_a_failed_request() {
         }
     }
     println!("{requests} requests in {:?}", began.elapsed());
-    assert_eq!(site.pebble.orders(), 6);
+    assert_eq!(site.pebble.orders(), renewals + 1);
 }
 
 #[test]

@@ -24,6 +24,23 @@ fn one_file_runs_under_compose_and_on_three_nodes() {
     run_ok(&mut shop.host.shoal_command(&["service", "run", "shop_cleanup"]));
     shop.await_log("DELETE 0");
 
+    let restarted = shop.restarted_by(|| shop.expect(DEPLOY, 0, &["is up to date"]));
+    assert!(restarted.is_empty(), "{restarted:?}");
+
+    shop.edit("web/index.cgi", "Hello", "Greetings");
+    shop.expect("diff", 0, &["shop_web: restarts"]);
+    let restarted = shop.restarted_by(|| shop.expect(DEPLOY, 0, &[]));
+    assert_eq!(restarted, ["shop_migrate", "shop_web"]);
+    await_page(&c.hosts[1], "", "Greetings from the shop: 1 ordered");
+    shop.expect("rm shop", 0, &[]);
+}
+
+#[test]
+#[ignore = "a measurement: tests/run long stacks"]
+fn a_second_deploy_takes_under_a_second_more_than_compose_config() {
+    let c = Cluster::form(3, 0);
+    let shop = shop(&c.hosts[0]);
+    shop.expect(DEPLOY, 0, &[]);
     let mut times = [Duration::ZERO; 2];
     let restarted = shop.restarted_by(|| {
         times = [
@@ -36,13 +53,6 @@ fn one_file_runs_under_compose_and_on_three_nodes() {
         times[0], times[1]
     );
     assert!(restarted.is_empty(), "{restarted:?}");
-
-    shop.edit("web/index.cgi", "Hello", "Greetings");
-    shop.expect("diff", 0, &["shop_web: restarts"]);
-    let restarted = shop.restarted_by(|| shop.expect(DEPLOY, 0, &[]));
-    assert_eq!(restarted, ["shop_migrate", "shop_web"]);
-    await_page(&c.hosts[1], "", "Greetings from the shop: 1 ordered");
-    shop.expect("rm shop", 0, &[]);
     assert!(times[1] < times[0] + Duration::from_secs(1));
 }
 

@@ -6,7 +6,7 @@ use super::{LEASE, LIMIT, MAX_LOSS, await_protected, create_server, index_of, is
 use rand::seq::IndexedRandom;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
-use shoal_tests_cluster::{Cluster, rounds};
+use shoal_tests_cluster::{Cluster, rounds, setting};
 use shoal_tests_harness::eventually;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -36,7 +36,8 @@ fn the_survivor_has_a_recent_prefix_after_each_fault() {
     let mut clients = Clients::start(&c);
     let mut before = await_protected(&c, &clients);
     let (mut promotions, mut refusals) = (0, 0);
-    for round in 0..rounds(50) as u32 {
+    let count = setting("SHOAL_FAILOVERS", rounds(50));
+    for round in 0..count as u32 {
         let (owner, standby) = (index_of(&c, &before.owner), index_of(&c, &before.standby));
         let leader = eventually("a leader", LIMIT, || c.leader(0));
         let victim = match round % 16 {
@@ -123,5 +124,5 @@ fn the_survivor_has_a_recent_prefix_after_each_fault() {
         "{promotions} promotions, {refusals} refused or delayed, longest loss {:.1?} of {MAX_LOSS:?}",
         clients.longest_loss
     );
-    assert!(promotions > 0 || rounds(50) < 20, "no fault led to a promotion");
+    assert!(promotions > 0 || count < 20, "no fault led to a promotion");
 }
