@@ -1,15 +1,41 @@
 //! What an older daemon left is taken up whole, though its folder and its host's address are others now.
+//! `released/README.md` describes the samples.
 //!
 //! `released/b149a57.tar.gz` is the data root of that build after its host had lost power; [`make_the_data`] says what is in
 //! it. To make one of another build, give its binaries and where the archive is to be:
 //! `SHOAL_TEST_BIN=FOLDER SHOAL_RELEASED=FILE cargo test -p shoal-tests-cluster --test it -- --ignored make_the_data`
 
+mod backup_files;
+mod commands;
+mod one_host;
+mod sample;
+mod shop;
+mod site;
+
+use sample::{Release, Sample};
 use shoal_tests_harness::{Host, World, eventually, run_ok, tar_of};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(30);
+
+const BUILD_B149A57: Release = Release {
+    archive: "b149a57.tar.gz",
+    made_at: 1_798_140_115,
+};
+const BUILD_8A535D1: Release = Release {
+    archive: "8a535d1.tar.zst",
+    made_at: 1_798_238_510,
+};
+const BUILD_35DE545: Release = Release {
+    archive: "35de545.tar.zst",
+    made_at: 1_798_626_553,
+};
+const BUILD_2EDC93C9: Release = Release {
+    archive: "2edc93c9.tar.zst",
+    made_at: 1_798_879_567,
+};
 
 fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("released")
@@ -23,19 +49,11 @@ fn running(host: &Host) -> Option<()> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_data_of_a_released_build_is_taken_up_whole() {
-    let mut world = World::new();
+    let mut sample = Sample::unpack_locked(BUILD_B149A57);
     // It was the first host's.
-    let _first = world.host();
-    let mut host = world.host();
-    let archive = folder().join("b149a57.tar.gz");
-    run_ok(
-        Command::new("tar")
-            .arg("-xzf")
-            .arg(archive)
-            .arg("-C")
-            .arg(host.dir()),
-    );
-    host.start();
+    let _first = sample.empty_host();
+    let mut host = sample.host("data");
+    sample.start(&mut host);
 
     let show = |what: &str, name: &str| host.docker_ok(&["inspect", "--format", what, name]);
     eventually("the container runs again", SOON, || {
