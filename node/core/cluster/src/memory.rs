@@ -102,7 +102,11 @@ impl Memory {
             Object::Service(service) => {
                 self.services.insert(service.id.clone());
                 // Another service's task may wait for this one to share a volume, or to give it up.
-                self.room_changed |= matches!(event.old(), Some(Object::Service(old)) if old.spec.labels != service.spec.labels);
+                if let Some(Object::Service(old)) = event.old() {
+                    let (old, new) = (&old.spec, &service.spec);
+                    self.room_changed |=
+                        old.labels != new.labels || old.task_template.mounts().ne(new.task_template.mounts());
+                }
                 self.unallocated.remove(&service.id);
                 if !matches!(event.old(), Some(Object::Service(old)) if old.http == service.http) {
                     self.services.append(&mut self.unrouted);

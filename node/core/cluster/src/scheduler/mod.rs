@@ -188,7 +188,11 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
         .nodes
         .iter()
         .filter(|node| pipeline.admits(node, memory.fleet.load(&node.id)));
-    let reason = match admitted.min_by_key(|node| memory.fleet.load(&node.id).of_service(&task.service_id)) {
+    let best = admitted.min_by_key(|node| {
+        let is_taken = binding.nodes.len() > 1 && volumes::conflict(draft.state(), task, node).is_some();
+        (is_taken, memory.fleet.load(&node.id).of_service(&task.service_id))
+    });
+    let reason = match best {
         None => pipeline.explain_nodes(),
         Some(node) => return assign(draft, memory, task, node),
     };
@@ -244,6 +248,8 @@ fn place_free(
         tree.add(node, candidate);
     }
     let mut reasons = None;
+    // Sorted, so that the reason does not change with the ranking of the nodes.
+    let mut conflicts = BTreeSet::new();
     for task in tasks {
         if is_postponed(draft, task) {
             continue;
@@ -253,7 +259,14 @@ fn place_free(
                 None => break None,
                 // Full since it was looked at, by the tasks before this one.
                 Some(node) if !pipeline.admits(&node, memory.fleet.load(&node.id)) => tree.drop_best(),
-                Some(node) => break Some(node),
+                // A task that can have a conflict is placed alone, so no other task loses the node.
+                Some(node) => match volumes::conflict(draft.state(), task, &node) {
+                    Some(conflict) => {
+                        conflicts.insert(conflict);
+                        tree.drop_best();
+                    }
+                    None => break Some(node),
+                },
             }
         };
         match node {
@@ -264,7 +277,9 @@ fn place_free(
             None => refuse(
                 draft,
                 task,
-                reasons.get_or_insert_with(|| Reasons::with(&pipeline, excluded.values().next())),
+                reasons.get_or_insert_with(|| {
+                    Reasons::with(&pipeline, conflicts.first().or(excluded.values().next()))
+                }),
             ),
         }
     }

@@ -20,7 +20,8 @@ pub(super) fn place(
     allows: impl Fn(&Node) -> bool,
 ) -> bool {
     let state = draft.state();
-    let Some(node) = prepared_node(state, task).filter(|node| allows(node)) else {
+    let is_usable = |node: &Arc<Node>| allows(node) && volumes::conflict(state, task, node).is_none();
+    let Some(node) = prepared_node(state, task).filter(is_usable) else {
         return false;
     };
     if is_postponed(draft, task) {
@@ -64,6 +65,7 @@ fn prepared_node(state: &State, task: &Task) -> Option<Arc<Node>> {
 pub(crate) fn can_stay(state: &State, service: &Service, old: &Task, new: &Task) -> bool {
     own_node(state, service, old, new).is_some_and(|node| {
         volumes::binding(state, new).is_none_or(|binding| binding.allows(node))
+            && volumes::conflict(state, new, node).is_none()
             && Pipeline::new(new).admits(node, &load_without(state, &node.id, &[&old.id].into()))
     })
 }

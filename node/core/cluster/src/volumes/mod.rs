@@ -27,7 +27,7 @@ pub(crate) use placement::{
 };
 pub use plan::{note_silent_nodes, plan, warnings, warnings_of_unused};
 pub(crate) use shoal_api_types::labels::Affinity;
-pub(crate) use writers::{is_exclusive, obstacle};
+pub(crate) use writers::{conflict, is_exclusive, obstacle};
 
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{NETWORK_OF, ServiceOptions};

@@ -155,7 +155,15 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
             _ if name.generated => continue,
             _ => CopyState::Reserved,
         };
-        let record = replica.used(changed(state, &text, node, to));
+        let mut record = changed(state, &text, node, to);
+        // An unused reservation passes to this task even from a newer one, whose replica would take the data for its own.
+        if to == CopyState::Reserved
+            && replica.is_strict()
+            && !users(state, &record).any(|user| occupies(user))
+        {
+            record.last_user = None;
+        }
+        let record = replica.used(record);
         let one_copy = replica.has_one_copy();
         draft.put_volume(record);
         if one_copy {

@@ -8,7 +8,7 @@ use super::{Affinity, Replica, VolumeName, may_have_data, records};
 use crate::orchestrator::replica_tasks;
 use crate::task::{by_age, is_assigned, occupies};
 use shoal_api_types::labels::{Shared, VOLUME_SHARED};
-use shoal_raft_objects::{NodeId, Task, TaskState};
+use shoal_raft_objects::{Node, NodeId, Task, TaskState};
 use shoal_raft_store::State;
 
 /// Another task that writes to a volume.
@@ -43,9 +43,26 @@ pub(crate) fn obstacle(state: &State, task: &Task, node: &NodeId) -> Option<Stri
     })
 }
 
-/// A task that is shut down while it waits has a state past `Assigned` too, but never had its volumes.
+/// The obstacle on `node` that does not end by itself, so that a strict task with a choice should take another node.
+pub(crate) fn conflict(state: &State, task: &Task, node: &Node) -> Option<String> {
+    task.spec.mounts().next()?;
+    let replica = Some(Replica::of(state, task)).filter(Replica::is_strict)?;
+    let rival = replica.rival(&node.id, |other| {
+        other.desired != TaskState::Remove && state.service(&other.service_id).is_some()
+    })?;
+    Some(format!("{}: {}", node.display_name(), replica.refusal(&rival)))
+}
+
+/// Whether the task has its volumes, or may have left its replica's data in them.
 fn was_admitted(task: &Task) -> bool {
-    is_assigned(task) && (task.status.state != TaskState::Shutdown || task.status.container.is_some())
+    let has_container = task.status.container.is_some();
+    match task.status.state {
+        // A task that is shut down while it waits has this state too.
+        TaskState::Shutdown => has_container,
+        // It never started. Its successor tries another node, unless the data was there already.
+        TaskState::Rejected => has_container || !task.existing_volumes.is_empty(),
+        _ => is_assigned(task),
+    }
 }
 
 impl<'a> Replica<'a> {
@@ -117,16 +134,20 @@ impl<'a> Replica<'a> {
                 .any(|own| own.writes && own.is_among(std::slice::from_ref(name)))
         };
         occupies(self.task)
-            || (self.is_strict() && self.spec.is_some_and(will_write) && self.is_last(self.task))
+            || (self.is_strict() && self.spec.is_some_and(will_write) && self.is_last(self.task, name))
     }
 
-    /// Whether `task` is the last of its replica that got a node, and is not being removed.
-    fn is_last(&self, task: &Task) -> bool {
+    /// Whether `task` is the last of its replica that was admitted, and the replica has not given up `name` since.
+    fn is_last(&self, task: &Task, name: &VolumeName) -> bool {
+        // Even if the later task never starts, another writer may have taken the volume meanwhile.
+        let gives_up = |later: &Task| !occupies(task) && !name.is_among(&self.written(later));
         let mut all = replica_tasks(self.state, task);
         was_admitted(task)
             && task.desired != TaskState::Remove
             && !all.any(|other| {
-                was_admitted(other) && other.desired != TaskState::Remove && by_age(other, task).is_gt()
+                other.desired != TaskState::Remove
+                    && by_age(other, task).is_gt()
+                    && (was_admitted(other) || gives_up(other))
             })
     }
 
@@ -155,7 +176,7 @@ impl<'a> Replica<'a> {
         let mut own = own.filter(|task| !same_service || task.slot == self.task.slot);
         own.any(|task| {
             name.is_among(&self.written(task))
-                && self.is_last(task)
+                && self.is_last(task, name)
                 && replica_tasks(state, other.task).any(|theirs| {
                     was_admitted(theirs)
                         && theirs.node_id == task.node_id

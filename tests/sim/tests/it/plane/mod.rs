@@ -1,4 +1,5 @@
 mod clocks;
+mod conflicts;
 mod drain_plan;
 mod failover;
 mod fetch_ahead;
@@ -14,6 +15,7 @@ mod start_first;
 mod start_order;
 mod stopping;
 mod stories;
+mod strict_volumes;
 
 use shoal_tests_sim::plane::story::command;
 use shoal_tests_sim::plane::world::World;

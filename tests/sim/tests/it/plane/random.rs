@@ -1,9 +1,11 @@
 //! Clusters that live through everything at once, from a seed. The invariants are checked at every log entry; here
 //! stands what must be true once it is quiet again.
 
+use super::conflicts::{is_strict, waiting_slots};
 use shoal_node_core_cluster::secret_versions::is_earlier;
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::{Availability, NodeState, ServiceSpec, TaskState};
+use shoal_tests_sim::plane::disk::mounts;
 use shoal_tests_sim::plane::invariants::secret_versions_kept::is_needed;
 use shoal_tests_sim::plane::story;
 use shoal_tests_sim::plane::world::World;
@@ -137,11 +139,69 @@ fn calm(world: &mut World) {
             if let Some(mode) = &mut s.spec.mode.replicated {
                 mode.replicas = mode.replicas.min(Some(7));
             }
+            // A conflict must not bring back a spec that cannot run.
+            if is_strict(s)
+                && let Some(config) = &mut s.spec.update_config
+                && config.failure_action == "rollback"
+            {
+                config.failure_action = "pause".into();
+            }
         });
-        // Strict replicas that name the same volume would wait for each other.
-        update(world, name, "image=web cpus=0 deadline=2m affinity=sticky");
+        update(world, name, "image=web cpus=0 deadline=2m");
     }
     world.run(Duration::from_secs(240));
+    // A replica with a conflict keeps its lane, and the others need their turn.
+    update_conflicting(world, "parallelism=0");
+}
+
+/// Updates the services that have a real conflict over a volume. False if there are none.
+fn update_conflicting(world: &mut World, options: &str) -> bool {
+    let state = world.state.clone();
+    let services = state.services().iter();
+    let services: Vec<_> = services
+        .filter(|s| !waiting_slots(&state, s).is_empty())
+        .collect();
+    for service in &services {
+        update(world, &service.spec.name, options);
+    }
+    if !services.is_empty() {
+        world.run(Duration::from_secs(240));
+    }
+    !services.is_empty()
+}
+
+/// Checks convergence, and that the remedy in a waiting task's message ends every wait. True if it was needed.
+fn conclude(mut world: World, seed: u64) -> bool {
+    converged(&world, seed);
+    let had_conflict = update_conflicting(&mut world, "shoal.volumes.shared=true");
+    for service in world.state.services().iter() {
+        assert!(
+            waiting_slots(&world.state, service).is_empty(),
+            "seed {seed}: {}",
+            tasks(&world)
+        );
+    }
+    converged(&world, seed);
+    had_conflict
+}
+
+/// All services and their tasks, to explain a failure.
+fn tasks(world: &World) -> String {
+    let mut out = String::new();
+    for service in world.state.services().iter() {
+        out += &format!("\n{:?} {:?}", service.spec.labels, service.update_status);
+        let mut tasks: Vec<_> = world.state.tasks_of_service(&service.id).collect();
+        tasks.sort_by_key(|t| (t.slot, t.meta.version));
+        for t in tasks {
+            let (name, state, err) = (&t.service.name, t.status.state, &t.status.err);
+            let (ran, volumes) = (t.status.container.is_some(), mounts(t));
+            out += &format!(
+                "\n{name}.{} {} {state:?} ran={ran} {volumes:?} {err}",
+                t.slot, t.node_id
+            );
+        }
+    }
+    out
 }
 
 fn converged(world: &World, seed: u64) {
@@ -155,36 +215,41 @@ fn converged(world: &World, seed: u64) {
             Some(mode) => mode.replicas.unwrap_or(1) as usize,
             None => nodes,
         };
-        let running: Vec<_> = world
+        let waiting = waiting_slots(&world.state, service);
+        let wanted = wanted - waiting.len();
+        // A start-first update keeps the old task of a replica that waits.
+        let (kept, running): (Vec<_>, Vec<_>) = world
             .state
             .tasks_of_service(&service.id)
             .filter(|t| t.desired == TaskState::Running && t.status.state == TaskState::Running)
-            .collect();
+            .partition(|t| waiting.contains(&t.slot));
+        assert!(kept.len() <= waiting.len(), "seed {seed}: {}", tasks(world));
         assert_eq!(
             running.len(),
             wanted,
             "seed {seed}: {} of {}",
             service.spec.name,
-            world.trace.join("\n")
+            tasks(world)
         );
         assert!(
             running.iter().all(|t| *t.spec == service.spec.task_template),
-            "seed {seed}: {} runs an old spec: {:?}",
+            "seed {seed}: {} runs an old spec: {}",
             service.spec.name,
-            service.update_status
+            tasks(world)
         );
         assert_eq!(
             world.running(&service.id),
-            wanted,
+            wanted + kept.len(),
             "seed {seed}: containers of {}",
             service.spec.name
         );
         let update = service.update_status.as_ref();
         assert!(
-            update.is_none_or(|update| update.completed_at.is_some()),
+            update.is_none_or(|update| update.completed_at.is_some()
+                || (!waiting.is_empty() && update.message.contains("writes to volume"))),
             "seed {seed}: {update:?}"
         );
-        total += wanted;
+        total += wanted + kept.len();
     }
     let containers: usize = world.hosts.values().map(|h| h.agent.running().count()).sum();
     assert_eq!(
@@ -268,8 +333,38 @@ fn whatever_happens_the_cluster_comes_to_what_is_wanted() {
     for seed in asked("SHOAL_FIRST_SEED", 0)..seeds(8).end {
         println!("seed {seed}");
         let world = live(seed, steps, if seed % 2 == 0 { 0 } else { 40 });
-        converged(&world, seed);
+        conclude(world, seed);
     }
+}
+
+/// Few short runs end with a strict service, so these end with two that need every node, or more.
+#[test]
+fn strict_replicas_wait_only_for_real_conflicts() {
+    let mut conflicts = 0;
+    for seed in asked("SHOAL_FIRST_SEED", 0)..seeds(6).end {
+        let mut world = World::new(seed, 5);
+        world.audit_every = 64;
+        for image in ["flaky", "broken"] {
+            for _ in 0..10 {
+                disturb(&mut world);
+                world.run(Duration::from_secs(1));
+            }
+            for (name, replicas) in [("a", 4), ("b", 1 + seed % 3)] {
+                if world.service(name).is_none() {
+                    world.create(service(name, image, 0));
+                }
+                let options = format!("image={image} replicas={replicas} volume=data affinity=strict");
+                update(&mut world, name, &options);
+            }
+            world.run(Duration::from_secs(3));
+        }
+        calm(&mut world);
+        conflicts += usize::from(conclude(world, seed));
+    }
+    assert!(
+        conflicts > 0 || seeds(6).end != 6,
+        "no default seed ends in a conflict"
+    );
 }
 
 #[test]
