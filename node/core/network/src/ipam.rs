@@ -417,6 +417,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::seeded::config())]
+
         #[test]
         fn no_address_is_given_twice(steps in proptest::collection::vec((any::<bool>(), 0u8..64), 0..200)) {
             let mut pool = Pool::new(net("10.9.0.0/27"), None, None).unwrap();

@@ -15,3 +15,5 @@ pub mod resolvconf;
 
 #[cfg(test)]
 mod mutated;
+#[cfg(test)]
+mod seeded;

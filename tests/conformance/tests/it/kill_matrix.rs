@@ -44,7 +44,9 @@ fn a_daemon_killed_at_any_moment_comes_back_consistent_and_leaves_nothing() {
             .unwrap_or(default)
     };
     let turns = number("SHOAL_KILLS", 16);
-    let seed = number("SHOAL_SEED", u64::from(std::process::id()));
+    // Only a long run tries new delays.
+    let default_seed = std::env::var_os("SHOAL_KILLS").map_or(7, |_| std::process::id());
+    let seed = number("SHOAL_SEED", default_seed.into());
     println!("SHOAL_SEED={seed}");
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     // Once around, so that what a daemon makes once is there.

@@ -322,6 +322,8 @@ pub(super) mod tests {
     }
 
     proptest! {
+        #![proptest_config(crate::seeded::config())]
+
         #[test]
         fn nothing_makes_it_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300), over_tcp: bool) {
             if let Ok(query) = Query::parse(&bytes) {

@@ -224,7 +224,7 @@ fn frame() -> BTreeMap<String, Option<Arc<NetworkEntry>>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
+    #![proptest_config(crate::seeded::config())]
 
     #[test]
     fn entry_by_entry_is_as_all_at_once(batches in proptest::collection::vec(proptest::collection::vec(entry(), 1..5), 1..30)) {

@@ -20,7 +20,7 @@ pub enum Fault {
 pub type Heal = Box<dyn FnOnce(&mut Host)>;
 
 impl Fault {
-    pub fn inject(self, host: &mut Host) -> Heal {
+    pub fn inject(self, host: &mut Host, round: usize) -> Heal {
         match self {
             Fault::Kill => {
                 host.kill();
@@ -44,7 +44,7 @@ impl Fault {
                 })
             }
             Fault::ClockStep => {
-                Clock::at(host).set(if rand::random() { 3600 } else { -3600 });
+                Clock::at(host).set(if round.is_multiple_of(2) { 3600 } else { -3600 });
                 Box::new(|host| Clock::at(host).set(0))
             }
         }

@@ -55,8 +55,10 @@ fn run(managers: usize, faults: &[Fault]) {
             }
         }
         let (begun, mut rounds) = (Instant::now(), 0);
-        while rounds == 0 || begun.elapsed() < time {
-            round(&mut c, &clients, fault);
+        // The clock steps forward and back in turn.
+        let rounds_min = if fault == ClockStep { 2 } else { 1 };
+        while rounds < rounds_min || begun.elapsed() < time {
+            round(&mut c, &clients, fault, rounds);
             rounds += 1;
         }
         eprintln!(
@@ -73,11 +75,13 @@ fn run(managers: usize, faults: &[Fault]) {
     assert!(checker::check(&history).is_err());
 }
 
-fn round(c: &mut Cluster, clients: &Clients, fault: Fault) {
+fn round(c: &mut Cluster, clients: &Clients, fault: Fault, number: usize) {
     let count = c.hosts.len();
     let leader = eventually("a manager leads", LIMIT, || c.leader(0));
     let minority = (0..count / 2).map(|n| (leader + n) % count);
-    let heals: Vec<_> = minority.map(|n| (n, fault.inject(&mut c.hosts[n]))).collect();
+    let heals: Vec<_> = minority
+        .map(|n| (n, fault.inject(&mut c.hosts[n], number)))
+        .collect();
     clients.await_writes(&format!("during {fault:?}"));
     for (n, heal) in heals {
         heal(&mut c.hosts[n]);
