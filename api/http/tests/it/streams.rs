@@ -36,14 +36,12 @@ async fn wait_sends_its_header_before_the_container_starts() {
 
 #[tokio::test]
 async fn headers_of_events_come_before_the_first_event() {
-    let daemon = Daemon::start().await;
-    let began = Instant::now();
+    let fake = Fake::default();
+    let daemon = Daemon::serving(router(fake.backends())).await;
+    let gate = fake.0.event_gate.lock().await;
     let mut events = send(&daemon, "GET /v1.51/events").await;
     until(&mut events, b"\r\n\r\n").await;
-    assert!(
-        began.elapsed() < Duration::from_millis(150),
-        "the first event comes after 200 ms"
-    );
+    drop(gate);
     let line = String::from_utf8(until(&mut events, b"\n\r\n").await).unwrap();
     assert!(
         line.contains(r#"{"status":"start","id":"abc","from":"i","Type":"container","Action":"start""#),

@@ -17,9 +17,13 @@ const LOOK_MAX: Duration = Duration::from_millis(100);
 /// Returns once the process listens on every TCP port that the task publishes through the ingress network, once it is gone, or
 /// after five seconds. `pid` is the container's first process.
 pub async fn await_listening(task: &Task, pid: i64) {
+    let _ = tokio::time::timeout(PATIENCE, await_published(task, pid)).await;
+}
+
+async fn await_published(task: &Task, pid: i64) {
     let published = tcp_ports(task).filter(|p| p.publish_mode != "host");
     let wanted = published.map(|p| p.target_port).collect();
-    let _ = tokio::time::timeout(PATIENCE, await_ports(wanted, pid, |_| true)).await;
+    await_ports(wanted, pid, |_| true).await;
 }
 
 /// Has no time limit, like a health check: an update must not replace working tasks with ones that take no requests.
@@ -133,20 +137,28 @@ mod tests {
         let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = free.local_addr().expect("an address").port();
         drop(free);
-        let began = Instant::now();
-        for (protocol, mode) in [("udp", "ingress"), ("tcp", "host")] {
-            await_listening(&task(port, protocol, mode), own).await;
+        // Without PATIENCE, a wait for the closed port never ends.
+        let hang = Duration::from_secs(60);
+        let gone = i64::from(i32::MAX);
+        for (protocol, mode, pid) in [
+            ("udp", "ingress", own),
+            ("tcp", "host", own),
+            ("tcp", "ingress", gone),
+        ] {
+            let ended = tokio::time::timeout(hang, await_published(&task(port, protocol, mode), pid)).await;
+            assert!(ended.is_ok(), "it waits for {protocol} {mode} of {pid}");
         }
-        // Nor for one that is gone.
-        await_listening(&task(port, "tcp", "ingress"), i64::from(i32::MAX)).await;
-        assert!(began.elapsed() < PATIENCE / 2);
-        let late = tokio::spawn(async move {
-            tokio::time::sleep(Duration::from_millis(150)).await;
-            tokio::net::TcpListener::bind(("127.0.0.1", port)).await
-        });
-        await_listening(&task(port, "tcp", "ingress"), own).await;
-        let _listener = late.await.expect("a task").expect("the port");
-        let took = began.elapsed();
-        assert!(took >= Duration::from_millis(150) && took < PATIENCE, "{took:?}");
+        let task = task(port, "tcp", "ingress");
+        let mut waiting = std::pin::pin!(await_published(&task, own));
+        tokio::select! {
+            biased;
+            () = tokio::time::sleep(Duration::from_millis(150)) => {}
+            () = &mut waiting => panic!("nothing listens yet"),
+            () = await_listening(&task, own) => panic!("it gave up early"),
+        }
+        let _listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("the port");
+        tokio::time::timeout(hang, waiting)
+            .await
+            .expect("the listener is seen");
     }
 }

@@ -3,7 +3,15 @@
 use crate::stories::{build, known_images};
 use crate::*;
 use shoal_tests_mutate::mutations;
-use std::time::Instant;
+
+/// This thread's CPU time, which other tests do not add to.
+fn cpu_seconds() -> u64 {
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").expect("procfs");
+    let (_, fields) = stat.rsplit_once(") ").expect("a name");
+    // utime and stime, in ticks of 10 ms.
+    let ticks = fields.split(' ').skip(11).take(2);
+    ticks.map(|n| n.parse::<u64>().expect("ticks")).sum::<u64>() / 100
+}
 
 fn options() -> Options {
     let args = [("VERSION", "1.2"), ("HTTP_PROXY", "http://p")];
@@ -76,7 +84,7 @@ fn patterns_remotes_and_modes() {
 #[test]
 fn large_dockerfiles_are_refused_or_quick() {
     let images = known_images();
-    let start = Instant::now();
+    let start = cpu_seconds();
     let refused = |text: String| {
         build(text.as_bytes(), &options(), &images)
             .expect_err("too large")
@@ -102,7 +110,8 @@ fn large_dockerfiles_are_refused_or_quick() {
             .concat();
     let graph = build(steps.as_bytes(), &options(), &images).expect("long and ordinary");
     assert_eq!(graph.steps.len(), 3010);
-    assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
+    let used = cpu_seconds() - start;
+    assert!(used < 20, "{used} s of CPU time");
 }
 
 #[test]

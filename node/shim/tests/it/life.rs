@@ -204,12 +204,18 @@ async fn init_reaps_forwards_signals_and_passes_the_code_on() {
     assert_eq!(output.stdout, "0\ndocker-init\n");
     assert_eq!(output.exit.code, 5);
 
-    let mut launch =
-        world.launch(&world.input(&["sh", "-c", "trap 'exit 4' INT; while :; do sleep 0.02; done"]));
+    let mut launch = world.launch(&world.input(&[
+        "sh",
+        "-c",
+        "trap 'exit 4' INT; echo ready; while :; do sleep 0.02; done",
+    ]));
     launch.init = Some(world.launcher.path().to_owned());
-    launch.gate = false;
     let (shim, _) = world.launcher.launch(&launch, None).await.unwrap();
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let mut stream = shim.attach(OUTPUT).await.unwrap();
+    shim.start().await.unwrap();
+    within(tokio::io::AsyncReadExt::read_u8(&mut stream))
+        .await
+        .unwrap();
     shim.signal(libc::SIGINT).await.unwrap();
     assert_eq!(within(shim.exited()).await.code, 4);
 

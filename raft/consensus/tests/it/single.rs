@@ -8,16 +8,16 @@ use std::time::{Duration, Instant};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn it_leads_at_once_and_remembers() {
     let dir = tempfile::tempdir().unwrap();
-    let manager = Manager::start(dir.path(), 1, None).await;
-    let began = Instant::now();
-    manager.consensus.bootstrap().await.unwrap();
+    // No election timeout expires during this test.
+    let manager = Manager::start_with(dir.path(), 1, None, |c| {
+        c.timing.election_min = Duration::from_secs(3600);
+        c.timing.election_max = Duration::from_secs(7200);
+    })
+    .await;
+    let led = tokio::time::timeout(Duration::from_secs(60), manager.consensus.bootstrap()).await;
+    led.expect("it leads without an election timeout").unwrap();
     let (_, mut watcher) = manager.consensus.watch();
     let applied = manager.consensus.propose(&create("web")).await.unwrap();
-    assert!(
-        began.elapsed() < Duration::from_secs(1),
-        "took {:?}",
-        began.elapsed()
-    );
     assert_eq!(applied.events.len(), 1);
     let Some(Change::Events { index, events }) = watcher.next().await else {
         panic!("no event");

@@ -38,6 +38,8 @@ pub struct Seen {
     pub created: Mutex<Vec<CreateContainer>>,
     pub open_streams: AtomicUsize,
     pub started: tokio::sync::Notify,
+    /// No event is sent while a test holds this.
+    pub event_gate: tokio::sync::Mutex<()>,
     pub pulled: Mutex<Vec<PullImage>>,
     pub uploaded: Mutex<Vec<u8>>,
     pub listed: OnceLock<Vec<Arc<Listed>>>,

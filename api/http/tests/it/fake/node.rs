@@ -94,8 +94,9 @@ impl System for Fake {
             time_nano: 1_000_000_000,
             ..Default::default()
         };
+        let seen = self.0.clone();
         let first = stream::once(async move {
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            drop(seen.event_gate.lock().await);
             Ok(one)
         });
         Ok(Box::pin(first.chain(stream::pending()).map(move |event| {

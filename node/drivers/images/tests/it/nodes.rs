@@ -56,6 +56,16 @@ pub struct Node {
 }
 
 impl Net {
+    /// How many keepalives all readers have received.
+    pub fn keepalives(&self) -> usize {
+        self.given
+            .lock()
+            .expect("lock")
+            .values()
+            .map(|given| given.1)
+            .sum()
+    }
+
     pub fn node(self: &Arc<Self>, name: &str) -> Node {
         self.node_in(name, tempfile::tempdir().expect("dir"))
     }

@@ -129,16 +129,15 @@ async fn a_blob_is_passed_on_while_it_comes_and_to_who_joins_in_the_middle() {
     // Half of it is where nobody has all of it, and nobody says to have the image.
     assert!(source.images.list().is_empty() && taker.images.list().is_empty());
     // While nothing comes, those who wait hear that it goes on.
-    tokio::time::sleep(Duration::from_millis(1500)).await;
-    let signs: usize = held
-        .net
-        .given
-        .lock()
-        .expect("lock")
-        .values()
-        .map(|given| given.1)
-        .sum();
-    assert!(signs > 0, "no sign of life");
+    let heard = async {
+        while held.net.keepalives() == 0 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    // A keepalive that comes too late makes the readers turn to the registry, which is checked below.
+    tokio::time::timeout(Duration::from_secs(60), heard)
+        .await
+        .expect("a sign of life");
     held.open();
     for (node, work) in [(source, of_source), (taker, of_taker), (late, of_late)] {
         assert_eq!(work.await.expect("task").expect("brought"), Brought::Pulled);

@@ -236,9 +236,10 @@ async fn company_that_gives_nothing_is_left() {
     let (_a, b) = (net.node("a"), net.node("b"));
     net.spoil("a", Bad::Idles);
     let name = format!("{address}/a/b:one");
-    let begun = Instant::now();
     assert_eq!(b.bring(&name).await.expect("brought"), Brought::Pulled);
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+    // A read that waits gets a keepalive at once, and a node that times out is shunned.
+    assert_eq!(net.keepalives(), 0, "it was waited for");
+    assert_eq!(b.side.others(), ["a"], "it timed out");
     assert!(
         !net.asks.lock().expect("lock").is_empty(),
         "it was asked for some blobs"
@@ -280,7 +281,7 @@ async fn a_blob_that_is_read_is_kept_until_it_is_read() {
         manifest: Some(offer.manifest.digest),
         ..ask
     });
-    let refused = tokio::time::timeout(Duration::from_secs(2), pieces.recv()).await;
-    let refused = matches!(refused, Ok(Some(Err(Error::NotFound(_)))));
+    // A read that waits would begin with a keepalive.
+    let refused = matches!(pieces.recv().await, Some(Err(Error::NotFound(_))));
     assert!(refused, "it is still there, or waited for");
 }

@@ -1,6 +1,6 @@
+use rustix::time::{ClockId, clock_gettime};
 use std::fs;
 use std::io::Write;
-use std::time::Instant;
 
 use shoal_node_drivers_logs::{Format, ReadOptions, Rotation, Stream, read};
 
@@ -165,9 +165,10 @@ fn hundred_byte_lines_cost_little() {
     let dir = tempfile::tempdir().expect("dir");
     let mut log = crate::open(&dir.path().join("c-json.log"), Rotation::default()).expect("open");
     let batch = format!("{}\n", "y".repeat(99)).repeat(655);
-    let begin = Instant::now();
+    let begin = clock_gettime(ClockId::ThreadCPUTime);
     for _ in 0..305 {
         log.write(Stream::Stdout, batch.as_bytes(), at(0)).expect("write");
     }
-    assert!(begin.elapsed().as_secs() < 20, "20 MB took {:?}", begin.elapsed());
+    let used = clock_gettime(ClockId::ThreadCPUTime) - begin;
+    assert!(used.tv_sec < 20, "20 MB took {used:?} of CPU time");
 }

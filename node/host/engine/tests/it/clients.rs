@@ -1,6 +1,7 @@
 //! What clients count on around the start and the end of a container.
 
 use crate::setup::*;
+use crate::waiting::{HOLD, LONG, release, until};
 use futures_util::StreamExt;
 use shoal_api_backend::{Attach, Execs as _, Logs, PutArchive, StopContainer, TerminalSize};
 use shoal_api_types::container::{HealthConfig, HostConfig, RestartPolicy};
@@ -9,23 +10,12 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
-/// More than anything here takes, also on a busy host.
-const LONG: Duration = Duration::from_secs(30);
-
 fn output() -> Attach {
     Attach {
         stream: true,
         stdout: true,
         stderr: true,
         ..Attach::default()
-    }
-}
-
-fn until(what: &str, done: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !done() {
-        assert!(begun.elapsed() < LONG, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
@@ -99,7 +89,7 @@ fn a_restart_ends_a_wait_and_a_followed_log_but_not_the_container() {
         ..HostConfig::default()
     };
     let id = lab
-        .start("", sh("echo run; sleep 0.5; exit 4"), again)
+        .start("", sh(&format!("echo run; {HOLD}; sleep 0.5; exit 4")), again)
         .expect("started");
     let follow = Logs {
         stdout: true,
@@ -108,6 +98,7 @@ fn a_restart_ends_a_wait_and_a_followed_log_but_not_the_container() {
     };
     let lines = lab.run(async |e| {
         let log = e.containers.logs(&id, follow).await.expect("readable").frames;
+        release(e.containers.inspect(&id, false).await.expect("known").state.pid);
         let pieces = timeout(LONG, log.collect::<Vec<_>>()).await.expect("an end");
         pieces
             .into_iter()
@@ -181,7 +172,9 @@ fn an_exec_is_as_its_start_says_and_can_be_resized_beside_it() {
         attached.stream.read_to_end(&mut bytes).await.expect("read");
         bytes
     };
-    let looks = ["sh", "-c", "busybox sleep 0.3; busybox stty size"];
+    // The process may start before the resize.
+    let script = "for i in $(busybox seq 1500); do busybox stty size 2>&1 | busybox grep -x '43 132' && break; sleep 0.02; done";
+    let looks = ["sh", "-c", script];
     lab.run(async |_| {
         assert_eq!(run(true, true, &looks).await, b"43 132\r\n");
         assert_eq!(run(true, false, &looks).await, b"\x01\0\0\0\0\0\0\x0843 132\r\n");

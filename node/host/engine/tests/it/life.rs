@@ -1,11 +1,12 @@
 //! From create to gone.
 
 use crate::setup::*;
+use crate::waiting::{LONG, until};
 use futures_util::StreamExt;
 use shoal_api_backend::{Class, ListContainers, RemoveContainer, StopContainer, WaitCondition};
 use shoal_api_types::Filters;
 use shoal_api_types::container::{HostConfig, RestartPolicy};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
@@ -101,13 +102,16 @@ fn names_prefixes_and_refusals() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn stop_kill_restart() {
     let lab = Lab::new();
-    let polite = "trap 'exit 5' TERM; while true; do sleep 0.02; done";
+    let polite = "trap 'exit 5' TERM; echo ready; while true; do sleep 0.02; done";
     let id = lab.start("", sh(polite), HostConfig::default()).expect("started");
-    std::thread::sleep(Duration::from_millis(100));
-    let begin = Instant::now();
-    lab.run(async |e| e.containers.stop(&id, StopContainer::default()).await)
+    until("the trap is set", || lab.logs(&id).contains("ready"));
+    let patient = StopContainer {
+        signal: None,
+        timeout: Some(3600),
+    };
+    lab.run(async |e| tokio::time::timeout(LONG, e.containers.stop(&id, patient)).await)
+        .expect("the stop ends with the process")
         .expect("stopped");
-    assert!(begin.elapsed() < Duration::from_secs(5), "it heeds the signal");
     assert_eq!(lab.wait(&id), 5);
     let again = lab
         .run(async |e| e.containers.stop(&id, StopContainer::default()).await)

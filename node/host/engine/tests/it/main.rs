@@ -10,3 +10,4 @@ mod recovery;
 mod setup;
 mod steps;
 mod usage;
+mod waiting;

@@ -1,6 +1,7 @@
 //! The daemon dies at any moment; nothing is lost and nothing is left.
 
 use crate::setup::*;
+use crate::waiting::{HOLD, release, until};
 use shoal_api_backend::{ListContainers, StopContainer};
 use shoal_api_types::container::{HostConfig, PortBinding, RestartPolicy};
 use std::time::Duration;
@@ -23,6 +24,14 @@ fn pid(lab: &Lab, id: &str) -> i64 {
         .pid
 }
 
+/// None once the process has exited.
+fn parent(pid: i64) -> Option<i64> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+    fields.next().filter(|state| *state != "Z")?;
+    fields.next()?.parse().ok()
+}
+
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn what_runs_runs_on_and_what_ended_is_known() {
@@ -33,21 +42,32 @@ fn what_runs_runs_on_and_what_ended_is_known() {
     let talks = lab
         .start(
             "talks",
-            sh("i=0; while true; do i=$((i+1)); echo $i; sleep 0.02; done"),
+            sh("i=0; while true; do i=$((i+1)); echo $i; : >/printed; sleep 0.02; done"),
             host,
         )
         .expect("started");
     let ends = lab
-        .start("ends", sh("sleep 0.4; exit 9"), HostConfig::default())
+        .start("ends", sh(&format!("{HOLD}; exit 9")), HostConfig::default())
         .expect("started");
     let auto = HostConfig {
         auto_remove: true,
         ..HostConfig::default()
     };
-    lab.start("brief", sh("sleep 0.3"), auto).expect("started");
+    lab.start("brief", sh(HOLD), auto).expect("started");
     let before = pid(&lab, &talks);
+    let ending = [pid(&lab, &ends), pid(&lab, "brief")];
     lab.crash();
-    std::thread::sleep(Duration::from_millis(900));
+    for pid in ending {
+        let shim = parent(pid).expect("it runs");
+        release(pid);
+        until("the shim exits", || parent(shim).is_none());
+    }
+    let printed = format!("/proc/{before}/root/printed");
+    for _ in 0..=30 {
+        until("it prints without a daemon", || {
+            std::fs::remove_file(&printed).is_ok()
+        });
+    }
     lab.up();
     assert_eq!(pid(&lab, &talks), before, "the same process");
     let ended = lab
