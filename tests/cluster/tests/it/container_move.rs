@@ -7,7 +7,7 @@ use shoal_tests_harness::{Host, binary, eventually, run, run_ok};
 use std::process::{Command, Stdio};
 
 fn moving(through: &Host, line: &str) -> Command {
-    let mut command = Command::new(binary("shoal"));
+    let mut command = through.command(binary("shoal"));
     command
         .args(["-H", &through.url(), "container", "move"])
         .args(words(line));

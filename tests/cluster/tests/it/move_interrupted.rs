@@ -5,7 +5,7 @@ use serde_json::Value;
 use shoal_tests_cluster::{Cluster, IMAGE, rounds};
 use shoal_tests_harness::{Host, binary, eventually};
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 const STEPS: [&str; 6] = [
     "Stopping",
@@ -51,7 +51,8 @@ fn an_interrupted_move_cleans_up_by_itself() {
         );
         let mut client = eventually("the move begins", LIMIT, || {
             let (from, to) = (name(&c.hosts[source]), name(&c.hosts[target]));
-            let mut client = Command::new(binary("shoal"))
+            let mut client = c.hosts[coordinator]
+                .command(binary("shoal"))
                 .args([
                     "-H",
                     &c.hosts[coordinator].url(),

@@ -37,7 +37,7 @@ fn python(directory: &Path, script: &str) -> String {
 }
 
 pub(crate) fn shoal(host: &Host, line: &str) -> Command {
-    let mut command = Command::new(binary("shoal"));
+    let mut command = host.command(binary("shoal"));
     command
         .args(["-H", &host.url()])
         .args(words(line))
