@@ -2,7 +2,7 @@
 
 use crate::api::{Answer, request};
 use crate::process::{family, kill_family, run, run_ok};
-use crate::{binary, cgroups, docker, eventually};
+use crate::{binary, cgroups, docker, eventually, leaks};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -328,10 +328,13 @@ impl Drop for Host {
         }
         self.crash();
         // A crashed host leaves its cgroups to the recovery at its next start.
+        let mut groups = self.user_cgroups();
         for id in &self.ids {
-            cgroups::remove(&cgroups::top_level(&format!("shoal-{id}")));
+            groups.extend(cgroups::top_level(&format!("shoal-{id}")));
         }
-        cgroups::remove(&self.user_cgroups());
+        cgroups::remove(&groups);
         run(Command::new("ip").args(["netns", "del", &self.netns]));
+        let left = groups.iter().find(|group| group.exists());
+        leaks::report(left.map(|group| format!("cgroup {}", group.display())).as_slice());
     }
 }

@@ -2,13 +2,14 @@
 //!
 //! A [`World`] is a switch (a bridge in a namespace of its own) with [`Host`]s plugged into it. Each host has an
 //! address, a host name, a data root and a daemon. Dropping the world removes every trace of it, also when a test
-//! fails. Only the tests import this crate; it knows Shoal's binaries and nothing of its code.
+//! fails, and fails a test that leaked. Only the tests import this crate; it knows Shoal's binaries and nothing of its code.
 
 mod api;
 mod cgroups;
 mod host;
 mod image;
 mod isolate;
+mod leaks;
 mod pebble;
 mod process;
 mod programs;

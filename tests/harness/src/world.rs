@@ -1,6 +1,7 @@
 //! A switch and the hosts plugged into it.
 
 use crate::host::Host;
+use crate::leaks;
 use crate::switch::{NAMESPACES, Switch, add_netns, short_hash};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,6 +11,8 @@ pub struct World {
     pub(crate) switch: Switch,
     dir: PathBuf,
     hosts: u8,
+    /// The name of the test that created it. A script's world has none.
+    test: Option<String>,
 }
 
 static WORLDS: AtomicU32 = AtomicU32::new(0);
@@ -21,10 +24,15 @@ impl World {
         let tag = format!("shoal-t{pid}x{count}");
         let dir = std::env::temp_dir().join(&tag);
         std::fs::create_dir_all(&dir).expect("a scratch folder");
+        let test = std::env::var("NEXTEST_TEST_NAME")
+            .unwrap_or_else(|_| std::thread::current().name().unwrap_or("unnamed").into());
+        // For the final check of `tests/run`, in case the world is never dropped.
+        std::fs::write(dir.join(".test"), &test).expect("a scratch file");
         let world = World {
             switch: Switch { name: tag },
             dir,
             hosts: 0,
+            test: Some(test),
         };
         world.switch.create(None);
         world
@@ -38,6 +46,7 @@ impl World {
             switch: Switch { name },
             dir,
             hosts: 0,
+            test: None,
         }
     }
 
@@ -49,8 +58,7 @@ impl World {
     pub fn host(&mut self) -> Host {
         self.hosts += 1;
         let n = self.hosts;
-        let netns = format!("{}n{n}", self.switch.name);
-        let mut host = Host::new(format!("host{n}"), netns, self.dir.join(format!("n{n}")));
+        let mut host = self.numbered_host(n);
         host.number = n;
         // Hosts of different worlds never meet, so the same subnet may serve them all.
         host.address = format!("10.84.0.{}", 10 + n);
@@ -59,6 +67,36 @@ impl World {
             host.make_rootless();
         }
         host
+    }
+
+    fn numbered_host(&self, n: u8) -> Host {
+        Host::new(
+            format!("host{n}"),
+            self.netns_of(n),
+            self.dir.join(format!("n{n}")),
+        )
+    }
+
+    fn netns_of(&self, n: u8) -> String {
+        format!("{}n{n}", self.switch.name)
+    }
+
+    /// Copies the hosts' logs to `SHOAL_TEST_LOGS`, which `tests/run` sets.
+    fn save_logs(&self, test: &str) -> std::io::Result<()> {
+        let Some(logs) = std::env::var_os("SHOAL_TEST_LOGS") else {
+            return Ok(());
+        };
+        let saved = Path::new(&logs).join(test.replace("::", "."));
+        for n in 1..=self.hosts {
+            let log = self.dir.join(format!("n{n}/log"));
+            if log.is_file() {
+                std::fs::create_dir_all(&saved)?;
+                let copy = saved.join(format!("{}-host{n}.log", self.switch.name));
+                std::fs::copy(log, &copy)?;
+                eprintln!("the log of host{n} is in {}", copy.display());
+            }
+        }
+        Ok(())
     }
 
     /// Takes a host's link down (`up` false) or up again.
@@ -100,10 +138,28 @@ impl Default for World {
 impl Drop for World {
     fn drop(&mut self) {
         self.switch.remove();
+        let mut leaked = Vec::new();
+        for n in (1..=self.hosts).filter(|&n| Path::new(NAMESPACES).join(self.netns_of(n)).exists()) {
+            leaked.push(format!("host{n}, which was not dropped before its world"));
+            drop(self.numbered_host(n));
+        }
+        if let Some(test) = &self.test {
+            leaked.extend(leaks::remove(&self.switch.name));
+            if (std::thread::panicking() || !leaked.is_empty())
+                && let Err(error) = self.save_logs(test)
+            {
+                eprintln!("could not save the hosts' logs: {error}");
+            }
+        }
         if std::env::var_os("SHOAL_TEST_KEEP").is_none() {
             unmount_below(&self.dir);
-            let _ = std::fs::remove_dir_all(&self.dir);
+            if let Err(error) = std::fs::remove_dir_all(&self.dir)
+                && self.test.is_some()
+            {
+                leaked.push(format!("directory {} ({error})", self.dir.display()));
+            }
         }
+        leaks::report(&leaked);
     }
 }
 

@@ -24,6 +24,7 @@ mod examples;
 mod exec;
 mod extremes;
 mod fuzz;
+mod harness;
 mod host_kernel;
 mod host_shutdown;
 mod http;
