@@ -23,19 +23,27 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --cgroupns=host --volume /tmp --volume /var/tmp
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/cache@v4
+      - uses: actions/checkout@v7
+      - uses: actions/cache@v6
         with:
           path: ${{ env.SHOAL_CACHE }}/rocksdb-*
           key: rocksdb-${{ hashFiles('Cargo.lock') }}
           restore-keys: rocksdb-
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: ${{ env.SHOAL_CACHE }}/tools/cargo-*
-          key: cargo-tools-${{ hashFiles('tests/run', 'tests/dependencies') }}
+          key: cargo-tools-${{ hashFiles('tests/runner/checks.sh', 'tests/dependencies') }}
       - run: rustup component add clippy rustfmt
       - run: rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc
+      # Ubuntu restricts the user namespaces that the rootless tests need. A privileged container can change the host's setting.
+      - run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: test-logs
+          path: ${{ env.SHOAL_CACHE }}/runs
 
   client:
     strategy:
@@ -49,7 +57,7 @@ jobs:
         shell: bash
     steps:
       - run: git config --global core.autocrlf false
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.95 --profile minimal --no-self-update && rustup default 1.95
       - run: cargo test --locked -p shoal-cli-platform
       - run: cargo build --locked -p shoal-cli

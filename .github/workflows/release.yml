@@ -34,10 +34,10 @@ jobs:
     steps:
       # The program embeds shell scripts for Linux hosts.
       - run: git config --global core.autocrlf false
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: rustup toolchain install 1.95 --no-self-update --profile minimal --target ${{ matrix.target }}
       - run: cargo +1.95 build --release --locked -p shoal-cli --target ${{ matrix.target }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.name }}
           path: target/${{ matrix.target }}/release/${{ matrix.program }}
@@ -49,11 +49,11 @@ jobs:
     # Programs built on Debian 12 also run on RHEL 9 and Ubuntu 22.04.
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Check that the tag names the version
         if: github.event_name == 'push'
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: "{darwin,windows}-*"
           path: target/clients
@@ -61,7 +61,7 @@ jobs:
       - run: apt-get update && apt-get install -y --no-install-recommends g++-aarch64-linux-gnu
       - run: rustup target add aarch64-unknown-linux-gnu
       - run: SHOAL_CLIENTS=target/clients deploy/package
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: files-packages
           path: target/package
@@ -79,15 +79,15 @@ jobs:
       options: --privileged
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates mmdebstrap
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: files-packages
           path: release
       - run: |
           deb=$(ls release/shoal_*_${{ matrix.arch }}.deb)
           deploy/machine/wsl-image "$deb" "shoal-$(dpkg-deb -f "$deb" Version)-${{ matrix.arch }}.wsl"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: files-wsl-${{ matrix.arch }}
           path: "*.wsl"
@@ -97,14 +97,14 @@ jobs:
     needs: wsl
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: files-*
           merge-multiple: true
           path: release
       - run: deploy/release-index release && ruby -c release/shoal.rb
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: release
@@ -116,7 +116,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, windows-2025]
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: release
@@ -138,7 +138,7 @@ jobs:
       GH_TOKEN: ${{ github.token }}
       GH_REPO: ${{ github.repository }}
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release
           path: release
