@@ -140,7 +140,9 @@ impl<'a> Replica<'a> {
     /// Whether `task` is the last of its replica that was admitted, and the replica has not given up `name` since.
     fn is_last(&self, task: &Task, name: &VolumeName) -> bool {
         // Even if the later task never starts, another writer may have taken the volume meanwhile.
-        let gives_up = |later: &Task| !occupies(task) && !name.is_among(&self.written(later));
+        let gives_up = |later: &Task| {
+            !occupies(task) && !name.is_among(&self.written(later)) && self.had_other_writer(task, name)
+        };
         let mut all = replica_tasks(self.state, task);
         was_admitted(task)
             && task.desired != TaskState::Remove
@@ -149,6 +151,14 @@ impl<'a> Replica<'a> {
                     && by_age(other, task).is_gt()
                     && (was_admitted(other) || gives_up(other))
             })
+    }
+
+    fn had_other_writer(&self, task: &Task, name: &VolumeName) -> bool {
+        self.state.tasks_of_node(&task.node_id).any(|other| {
+            (&other.service_id, other.slot) != (&task.service_id, task.slot)
+                && was_admitted(other)
+                && name.is_among(&Replica::of(self.state, other).written(other))
+        })
     }
 
     fn may_share(&self, other: &Replica<'_>, name: &VolumeName) -> bool {
