@@ -7,7 +7,13 @@ use std::process::Command;
 /// Uses `SHOAL_BUILD_COMMIT` if it is set, as for a source archive, and otherwise the checkout's commit.
 pub fn commit() {
     println!("cargo:rerun-if-env-changed=SHOAL_BUILD_COMMIT");
-    let commit = std::env::var("SHOAL_BUILD_COMMIT").ok().or_else(|| {
+    println!("cargo:rerun-if-env-changed=SHOAL_WORKSPACE");
+    let given = std::env::var("SHOAL_BUILD_COMMIT").ok();
+    // `tests/workspace` sets the variable itself, because each run of this script recompiles the whole package.
+    if given.is_none() && std::env::var_os("SHOAL_WORKSPACE").is_some() {
+        return;
+    }
+    let commit = given.or_else(|| {
         // The reflog grows with every commit and checkout. Watching a missing file would rebuild every time.
         let log = git(&["rev-parse", "--path-format=absolute", "--git-path", "logs/HEAD"])?;
         if std::path::Path::new(&log).exists() {

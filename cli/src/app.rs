@@ -26,11 +26,7 @@ pub fn wrong_words(error: &clap::Error) -> ! {
 pub fn command() -> Command {
     let mut root = Command::new("shoal")
         .about("Docker for any number of machines")
-        .version(concat!(
-            env!("CARGO_PKG_VERSION"),
-            ", commit ",
-            env!("SHOAL_COMMIT")
-        ))
+        .version(env!("CARGO_PKG_VERSION"))
         .disable_help_subcommand(true)
         .args_override_self(true)
         .disable_version_flag(true)

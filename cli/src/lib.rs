@@ -21,10 +21,11 @@ mod terminal;
 pub use app::command;
 use std::process::ExitCode;
 
-/// Runs the command line of this process.
-pub fn run() -> ExitCode {
+/// Runs the command line of this process. `--version` prints `version`.
+pub fn run(version: &'static str) -> ExitCode {
     quiet_on_closed_pipes();
     let matches = app::command()
+        .version(version)
         .try_get_matches()
         .unwrap_or_else(|e| app::wrong_words(&e));
     let matches = compat::flags_after_image(app::command, &matches).unwrap_or(matches);

@@ -1,12 +1,16 @@
 # shellcheck shell=bash
 # Runs Rust tests for the parts. Cargo alone succeeds when a filter selects nothing.
 
-# cargo_test DIRECTORY [OPTION | FILTER]...: runs integration tests of that crate, with the cargo profile in $profile.
+. tests/runner/build.sh
+
+# cargo_test DIRECTORY [OPTION | FILTER]...: runs integration tests of that crate, from the common build or with cargo's $profile.
 # Write a call on one line, and options as --name=value: tests/long/check reads the calls.
 cargo_test() {
-  local test_program=(cargo test --manifest-path "$1/Cargo.toml" --profile "${profile:-test}" --test it)
-  if grep -q '^system-tests' "$1/Cargo.toml"; then test_program+=(--features system-tests); fi
-  test_program+=(--)
+  local program test_program=(cargo test --manifest-path "$1/Cargo.toml" --profile "${profile:-}" --test it --)
+  if [ -z "${profile:-}" ]; then
+    program=$(test_programs | sed -n "s|^$1 it ||p") || return
+    test_program=(env -C "$1" "$program")
+  fi
   select_tests "$@" >/dev/null || return
   "${test_program[@]}" --nocapture "${@:2}"
 }

@@ -29,8 +29,11 @@ part_linearizable() { SHOAL_FAULT_SECONDS=${SHOAL_FAULT_SECONDS:-60} cargo_test 
 # Mixes this build and the previous release in one cluster, with upgrades and downgrades.
 part_builds() {
   use_previous_release
-  cargo_test tests/cluster --ignored mixed_builds compose::takeover
+  cargo_test tests/cluster --ignored mixed_builds
 }
+
+# Does the same with 0.3.0, which lacks features that the cluster must then refuse.
+part_older-builds() { previous_release=35de54590e9b7c3a07ea26942cc5b69c06c39249 SHOAL_EARLIER='' part_builds; }
 
 # Stalls, cuts off, stops and upgrades daemons under HTTP load, and partitions an at-most-once service (SHOAL_ROUNDS=50).
 part_failures() {
@@ -38,7 +41,7 @@ part_failures() {
   SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failures::
 }
 
-# Kills and partitions the owner, the standby and the leader of a service with automatic failover (SHOAL_ROUNDS=50, SHOAL_SEED).
+# Kills and partitions the owner, the standby and the leader of a service with automatic failover (SHOAL_FAILOVERS=50, SHOAL_SEED).
 part_failover() {
   use_previous_release
   use_fresh_seed
@@ -160,7 +163,8 @@ part_stacks() {
   done
 }
 
-# Orders certificates from Pebble: for deploy/examples/shop, with killed leaders, after a restore, in renewals and for 1,000 names.
+# Orders certificates from Pebble: for deploy/examples/shop, with killed leaders, after a restore, in renewals (SHOAL_RENEWALS=5) and
+# for 1,000 names.
 part_certificates() {
   use_postgres_image
   cargo_test tests/cluster --ignored --test-threads=1 --skip=suggested_window certificates:: compose::https::
@@ -180,8 +184,8 @@ part_recovery() {
     cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: backup_jobs::
 }
 
-# Checks that sequences of deploys, drains, moves, restores, prunes and outages on three nodes lose no record (SHOAL_SEEDS=40 from
-# SHOAL_SEED=1; SHOAL_STEPS=20; SHOAL_SHRINK=20 runs for each failure).
+# Checks that sequences of deploys, drains, moves, restores, prunes and outages on three nodes lose no record (SHOAL_SEQUENCES=40 from
+# SHOAL_SEED=1; SHOAL_ACTIONS=20; SHOAL_SHRINK=20 runs for each failure).
 part_sequences() { cargo_test tests/cluster --ignored long_sequences; }
 
 # Checks that crash loops, failed jobs, lost nodes, full disks and a lost quorum reach a webhook within 30 s.

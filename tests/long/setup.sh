@@ -1,21 +1,36 @@
 # shellcheck shell=bash
 # Provides the programs and tools that the parts need. Each part is a subshell, so what it exports ends with it.
 
-# The release that mixed clusters and upgrades are tested with: 0.3.0.
-previous_release=35de54590e9b7c3a07ea26942cc5b69c06c39249
-product=(-p shoal-node-daemon -p shoal-node-shim -p shoal-cli)
+# The release that mixed clusters and upgrades are tested with: 0.4.0.
+previous_release=2edc93c96bb763d82e0c2b80dc5bb99a869a225d
+product=(-p shoal-node-daemon -p shoal-node-shim -p shoal-node-ingress-proxy -p shoal-cli)
 
-# Runs once, before the first part.
-# shellcheck source=/dev/null
-prepare_machine() {
-  local given=${SHOAL_TEST_BIN:-}
-  . deploy/build-env
+# Checks the machine, and installs the tools of the fast tier.
+install_tools() {
+  local setting=kernel.apparmor_restrict_unprivileged_userns
   a_machine
+  if grep -qsx 1 "/proc/sys/${setting/.//}"; then
+    echo "the rootless tests need user namespaces, which this host restricts: run 'sysctl $setting=0'" >&2
+    return 1
+  fi
+  # shellcheck source=/dev/null
   . tests/tools
   tests/differential/cri/prepare
+}
+
+use_tools() {
+  # shellcheck source=/dev/null
+  . tests/tools
   rocksdb
-  [ -n "$given" ] || cargo build --workspace --bins --quiet
-  export SHOAL_TEST_BIN=${given:-$CARGO_TARGET_DIR/debug} PYTHONDONTWRITEBYTECODE=1
+}
+
+# Runs once, before the first part.
+prepare_machine() {
+  local given=${SHOAL_TEST_BIN:-}
+  install_tools
+  rocksdb
+  [ -n "$given" ] || build_everything --quiet
+  export PYTHONDONTWRITEBYTECODE=1
   # The benchmark and the virtual machines use this name.
   [ -z "${SHOAL_RELEASE:-}" ] || export SHOAL_PROGRAMS=$SHOAL_RELEASE
 }
@@ -26,7 +41,7 @@ use_fresh_seed() {
 }
 
 use_release_build() {
-  [ -n "${SHOAL_RELEASE:-}" ] || cargo build --release --quiet "${product[@]}" -p shoal-node-ingress-proxy
+  [ -n "${SHOAL_RELEASE:-}" ] || cargo build --release --quiet "${product[@]}"
   export SHOAL_TEST_BIN=${SHOAL_RELEASE:-$CARGO_TARGET_DIR/release}
 }
 
@@ -45,8 +60,8 @@ use_previous_release() {
   git archive "$previous_release" | tar -x -C "$dir/source"
   # Its own build-env selects the version of RocksDB that it has locked.
   env -C "$dir/source" CARGO_TARGET_DIR="$dir/target" SHOAL_BUILD_COMMIT="${previous_release:0:8}" CARGO_INCREMENTAL=0 \
-    bash -ec '. deploy/build-env; rocksdb; cargo build --locked --quiet "$@"' build "${product[@]}"
-  cp "$dir"/target/debug/{shoald,shoal-shim,shoal} "$dir/bin.new"
+    CARGO_PROFILE_DEV_DEBUG=false bash -ec '. deploy/build-env; rocksdb; cargo build --locked --quiet --bins'
+  find "$dir/target/debug" -maxdepth 1 -type f -executable -name 'shoal*' -exec cp -t "$dir/bin.new" {} +
   mv "$dir/bin.new" "$dir/bin"
   rm -rf "${dir:?}"/{source,target}
 }

@@ -1,7 +1,7 @@
 //! Generated sequences of what operators do to a stack with data, on three managers. After each step all acknowledged records are
 //! readable, or the service waits and says why, or the command was refused. At the end all services must run again.
 //!
-//! `SHOAL_SEED` is the first seed, `SHOAL_SEEDS` their number and `SHOAL_STEPS` the length of a sequence. A failure is shrunk in at most
+//! `SHOAL_SEED` is the first seed, `SHOAL_SEQUENCES` their number and `SHOAL_ACTIONS` the length of a sequence. A failure is shrunk in at most
 //! `SHOAL_SHRINK` further runs. `SHOAL_ONLY=2,5` then repeats those steps of the seed.
 
 mod ledger;
@@ -165,7 +165,7 @@ fn check_seeds(seeds: std::ops::Range<u64>, length: usize, shrink_runs: usize) {
             .collect();
         let actions: Vec<_> = sequence.iter().map(|(_, step)| step.action).collect();
         reports.push(format!(
-            "SHOAL_SEED={seed} SHOAL_SEEDS=1 SHOAL_STEPS={length} SHOAL_ONLY={} tests/run long sequences\n{actions:?}\n{failure}",
+            "SHOAL_SEED={seed} SHOAL_SEQUENCES=1 SHOAL_ACTIONS={length} SHOAL_ONLY={} tests/run long sequences\n{actions:?}\n{failure}",
             positions.join(",")
         ));
     }
@@ -182,6 +182,6 @@ fn a_short_sequence_keeps_all_records() {
 #[ignore = "takes an hour: tests/run long sequences"]
 fn long_sequences_keep_all_records() {
     let first = number("SHOAL_SEED", 1);
-    let seeds = first..first + number("SHOAL_SEEDS", 40);
-    check_seeds(seeds, number("SHOAL_STEPS", 20), number("SHOAL_SHRINK", 20));
+    let seeds = first..first + number("SHOAL_SEQUENCES", 40);
+    check_seeds(seeds, number("SHOAL_ACTIONS", 20), number("SHOAL_SHRINK", 20));
 }

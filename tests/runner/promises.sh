@@ -1,0 +1,43 @@
+# shellcheck shell=bash disable=SC2154 # tests/run sets $arguments, and tests/tools sets $tools.
+# `tests/run promises`: the long checks of data, failover and compatibility, side by side and with fixed seeds.
+# The long tier runs the same tests with more rounds, and has the benchmarks.
+
+# A crate's directory, and parts of its tests' names. tests/long/check verifies that each selects a test.
+promises=(
+  # Compatibility
+  'tests/cluster mixed_builds'
+  # Failover
+  'tests/cluster failures:: failover:: problems::faults a_rebalance_under_load'
+  'tests/cluster certificates::faults certificates_of_two_minutes when_the_leader_is_killed_during_the_order'
+  'tests/sim whatever_happens plane::failover random_outages'
+  # Data
+  'tests/cluster points::databases backup_jobs::faults compose::recovery:: rootless_nodes::data long_sequences'
+  'tests/cluster postgres_in_a_project_folder an_interrupted_deploy_is_finished'
+  'tests/sim plane::operators plane::moves'
+  'node/drivers/archive clones_keep'
+  'node/host/volumes a_power_cut'
+)
+
+step_fixtures() {
+  use_tools
+  packages xfsprogs btrfs-progs
+  install_sshd
+  install_from_conda seaweedfs weed
+  use_previous_release
+  use_postgres_image
+  SHOAL_TEST_DATABASES=$(postgres_image databases)
+  export SHOAL_TEST_DATABASES
+}
+
+step_promises() {
+  local promise directory names filter='none()'
+  step_fixtures
+  export SHOAL_ROUNDS=2 SHOAL_FAILOVERS=6 SHOAL_RENEWALS=2 SHOAL_SEED=2 SHOAL_SEQUENCES=2 SHOAL_ACTIONS=12 SHOAL_SHRINK=0
+  # Other seeds than the fast tier has. For whatever_happens, SHOAL_SEEDS is the end of the range: it runs five long ones.
+  export SHOAL_FIRST_SEED=50 SHOAL_SEEDS=55 SHOAL_STEPS=1001
+  for promise in "${promises[@]}"; do
+    read -r directory names <<<"$promise"
+    filter+=" | binary_id(shoal-${directory//\//-}::it) & test(/${names// /|}/)"
+  done
+  NEXTEST_PROFILE=promises run_tests promises --run-ignored all -E "$filter" "${arguments[@]}"
+}
