@@ -48,7 +48,7 @@ async fn lead(world: &World, dispatcher: &Dispatcher, ids: &mut Ids) {
         }
         for node in memory.liveness.suspects(&view, time()) {
             if let Some(responds) = world.borrow().probe(consensus.me().id.0, &node) {
-                memory.liveness.probed(&node, responds, time());
+                memory.liveness.probed(&node, responds, time(), time());
             }
         }
         let decision = step(&view, time(), &mut memory, ids);

@@ -176,7 +176,7 @@ impl World {
         if any {
             for node in self.memory.liveness.suspects(&self.state, self.now) {
                 let responds = self.hosts.get(&node).is_some_and(|host| host.responds);
-                self.memory.liveness.probed(&node, responds, self.now);
+                self.memory.liveness.probed(&node, responds, self.now, self.now);
             }
         }
         any

@@ -13,19 +13,19 @@ use tokio::time::Instant;
 #[derive(Default)]
 pub(super) struct Probes {
     /// A request for the suspects. Listing them reads all nodes, so it is not done in every step.
-    request: Mutex<Option<oneshot::Sender<Vec<NodeId>>>>,
+    request: Mutex<Option<oneshot::Sender<(Vec<NodeId>, Time)>>>,
     /// Of one round at most, since the next one waits for the control loop.
-    results: Mutex<Vec<(NodeId, bool, Time)>>,
+    results: Mutex<Vec<(NodeId, bool, Time, Time)>>,
 }
 
 impl Probes {
     /// Hands over the results, and takes the suspects. The control loop calls it before each step.
     pub fn exchange(&self, view: &State, liveness: &mut Memory, now: Time) {
-        for (node, responds, at) in self.results.lock().drain(..) {
-            liveness.probed(&node, responds, at);
+        for (node, responds, suspected, at) in self.results.lock().drain(..) {
+            liveness.probed(&node, responds, suspected, at);
         }
         if let Some(request) = self.request.lock().take() {
-            let _ = request.send(liveness.suspects(view, now));
+            let _ = request.send((liveness.suspects(view, now), now));
         }
     }
 
@@ -45,14 +45,16 @@ impl Probes {
         let (request, suspects) = oneshot::channel();
         *self.request.lock() = Some(request);
         manager.heartbeats.judge.notify_one();
-        let suspects = suspects.await.unwrap_or_default();
+        let Ok((suspects, suspected)) = suspects.await else {
+            return;
+        };
         let state = manager.ledger.state();
         let round = Round::of_suspects(&state, &manager.ledger.consensus().me().node, &suspects, number);
         let report = |node: &NodeId, responds: bool| {
             tracing::debug!(%node, responds, "probed the host of a silent node");
             self.results
                 .lock()
-                .push((node.clone(), responds, manager.ledger.now().clock));
+                .push((node.clone(), responds, suspected, manager.ledger.now().clock));
         };
         manager
             .witnesses

@@ -85,7 +85,15 @@ impl Memory {
     }
 
     /// Records whether the tasks' host of one of the [`suspects`](Self::suspects) responded on the data path.
-    pub fn probed(&mut self, node: &NodeId, responds: bool, at: Time) {
+    /// If the node was heard of since it was `suspected`, the result is dropped: it would count for the next silence.
+    pub fn probed(&mut self, node: &NodeId, responds: bool, suspected: Time, at: Time) {
+        if self
+            .silence
+            .last_heard(node)
+            .is_some_and(|heard| heard > suspected)
+        {
+            return;
+        }
         self.news.insert(node.clone());
         self.probes.entry(node.clone()).or_default().record(responds, at);
     }
@@ -282,6 +290,19 @@ mod tests {
             assert_eq!(look(&state, &mut memory, at(8)), NodeState::Ready, "{step}");
             assert_eq!(look(&state, &mut memory, at(9)), NodeState::Down, "{step}");
         }
+    }
+
+    #[test]
+    fn a_late_probe_result_does_not_outlast_its_silence() {
+        let (_, mut memory) = world();
+        let (node, at) = (NodeId::from("n"), |seconds: u32| BEGIN.after(SECOND * seconds));
+        let responds = |memory: &Memory| memory.probes[&node].responds(false, Timing::default());
+        memory.heard(&node, at(3));
+        memory.probed(&node, true, at(2), at(4));
+        memory.probed(&node, false, at(5), at(6));
+        assert!(!responds(&memory));
+        memory.probed(&node, true, at(6), at(6));
+        assert!(responds(&memory));
     }
 
     #[test]
