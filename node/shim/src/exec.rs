@@ -10,7 +10,7 @@ use crate::event_loop::{CONTAINER, EventLoop, Gate};
 use crate::process::{Ends, Process, streams};
 
 /// A process that has not come to its exec by then never will: its group is frozen.
-const PREPARE_MAX: Duration = Duration::from_secs(10);
+pub const PREPARE_MAX: Duration = Duration::from_secs(10);
 
 impl EventLoop {
     pub fn exec(&mut self, id: u32, exec: Exec) {
@@ -54,8 +54,12 @@ impl EventLoop {
             streams(exec.attach).map_err(|e| Reply::Refused(format!("create pipes: {e}")))?
         };
         let input_once = exec.attach.stdin;
+        let group = self.container.cgroup.as_ref();
+        let is_frozen = || group.is_some_and(|group| group.is_frozen().unwrap_or(false));
         if let Some(external) = &self.container.external {
-            let made = external.exec(&exec.process, stdio).map_err(Reply::NotStarted)?;
+            let made = external
+                .exec(&exec.process, stdio, &is_frozen)
+                .map_err(Reply::NotStarted)?;
             let process = Process::over(
                 Some(exec.id),
                 (made.pid, made.pidfd),
@@ -66,7 +70,6 @@ impl EventLoop {
             let process = process.map_err(|e| Reply::Refused(format!("set up the exec's streams: {e}")))?;
             return Ok(self.keep_exec(process));
         }
-        let group = self.container.cgroup.as_ref();
         let birth = group.and_then(|g| g.dir_fd());
         let join = group.map_or(Ok(Vec::new()), |g| g.join_files());
         let join = join.map_err(|e| Reply::Refused(e.to_string()))?;
@@ -96,7 +99,7 @@ impl EventLoop {
         };
         if let Err(error) = run(&mut child) {
             // On cgroup v1 a frozen process dies only when it is thawed, so the event loop must not wait for it.
-            if group.is_some_and(|group| group.is_frozen().unwrap_or(false))
+            if is_frozen()
                 && let Ok(process) = Process::new(Some(exec.id), &mut child, ends, input_once)
                 && process.signal(libc::SIGKILL).is_ok()
             {

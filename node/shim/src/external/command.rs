@@ -5,7 +5,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
@@ -13,6 +13,7 @@ use serde::Deserialize;
 use shoal_node_drivers_shim::StartError;
 
 use super::{External, STATE};
+use crate::exec::PREPARE_MAX;
 
 /// A runtime that takes longer is stuck.
 const CALL_MAX: Duration = Duration::from_secs(60);
@@ -22,7 +23,13 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 /// Hooks and what a runtime starts itself are found here.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-pub fn run(runtime: &External, call: &[&str], stdio: Option<[OwnedFd; 3]>) -> Result<(), StartError> {
+/// The shim responds to nothing meanwhile, so a call that waits for a frozen container is ended early.
+pub fn run(
+    runtime: &External,
+    call: &[&str],
+    stdio: Option<[OwnedFd; 3]>,
+    is_frozen: &dyn Fn() -> bool,
+) -> Result<(), StartError> {
     let log = runtime.dir().join(LOG);
     let _ = std::fs::remove_file(&log);
     let mut command = Command::new(&runtime.program);
@@ -60,8 +67,9 @@ pub fn run(runtime: &External, call: &[&str], stdio: Option<[OwnedFd; 3]>) -> Re
     // The container's ends of its pipes are the container's alone from here on.
     drop(command);
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
+    let begun = Instant::now();
     let over = match pid.map(|pid| pidfd_open(pid, PidfdFlags::empty())) {
-        Some(Ok(pidfd)) => ends(&pidfd),
+        Some(Ok(pidfd)) => ends(&pidfd, || begun.elapsed() >= CALL_MAX || is_frozen()),
         _ => true,
     };
     if !over {
@@ -77,7 +85,7 @@ pub fn run(runtime: &External, call: &[&str], stdio: Option<[OwnedFd; 3]>) -> Re
         true => {
             last_error(&log).unwrap_or_else(|| format!("{name} did not terminate successfully: {status}"))
         }
-        false => format!("{name} timed out after {} s", CALL_MAX.as_secs()),
+        false => format!("{name} timed out after {} s", begun.elapsed().as_secs()),
     };
     let code = exit_code(&why);
     let message = match called {
@@ -91,11 +99,12 @@ pub fn run(runtime: &External, call: &[&str], stdio: Option<[OwnedFd; 3]>) -> Re
     Err(StartError { code, message })
 }
 
-fn ends(pidfd: &OwnedFd) -> bool {
-    let limit = Timespec::try_from(CALL_MAX).ok();
+fn ends(pidfd: &OwnedFd, is_stuck: impl Fn() -> bool) -> bool {
+    let limit = Timespec::try_from(PREPARE_MAX).ok();
     loop {
         let mut fds = [PollFd::from_borrowed_fd(pidfd.as_fd(), PollFlags::IN)];
         match poll(&mut fds, limit.as_ref()) {
+            Ok(0) if !is_stuck() => {}
             Ok(ready) => return ready > 0,
             // Starts over: what interrupts is rare.
             Err(rustix::io::Errno::INTR) => {}

@@ -60,26 +60,31 @@ impl External {
         // Of a run whose shim was killed.
         let _ = std::fs::remove_dir_all(self.dir.join(STATE));
         let bundle = self.dir.display().to_string();
-        self.make(&["create", "--bundle", &bundle], stdio)
+        self.make(&["create", "--bundle", &bundle], stdio, &|| false)
     }
 
     pub fn start(&self) -> Result<(), StartError> {
-        self.run(&["start", &self.id], None)
+        self.run(&["start", &self.id])
     }
 
     pub fn kill(&self, signal: i32) -> Result<(), String> {
         let signal = signal.to_string();
-        self.run(&["kill", &self.id, &signal], None)
-            .map_err(|e| e.message)
+        self.run(&["kill", &self.id, &signal]).map_err(|e| e.message)
     }
 
-    pub fn exec(&self, process: &OciProcess, stdio: Stdio) -> Result<Made, StartError> {
+    pub fn exec(
+        &self,
+        process: &OciProcess,
+        stdio: Stdio,
+        is_frozen: &dyn Fn() -> bool,
+    ) -> Result<Made, StartError> {
         let path = self.dir.join(PROCESS_FILE);
         let text = serde_json::to_vec(process).map_err(because("encode the process configuration"))?;
         std::fs::write(&path, text).map_err(because("encode the process configuration"))?;
         let made = self.make(
             &["exec", "--detach", "--process", &path.display().to_string()],
             stdio,
+            is_frozen,
         );
         let _ = std::fs::remove_file(&path);
         made
@@ -87,7 +92,7 @@ impl External {
 
     /// Whatever is left of it.
     pub fn delete(&self) {
-        if let Err(error) = self.run(&["delete", "--force", &self.id], None) {
+        if let Err(error) = self.run(&["delete", "--force", &self.id]) {
             log_error!(
                 "shoal-shim: could not delete the container in its OCI runtime: {}",
                 error.message
@@ -96,7 +101,7 @@ impl External {
     }
 
     /// A call that leaves a process behind.
-    fn make(&self, call: &[&str], stdio: Stdio) -> Result<Made, StartError> {
+    fn make(&self, call: &[&str], stdio: Stdio, is_frozen: &dyn Fn() -> bool) -> Result<Made, StartError> {
         let pid_file = self.dir.join(PID_FILE);
         let _ = std::fs::remove_file(&pid_file);
         let pid_path = pid_file.display().to_string();
@@ -111,7 +116,7 @@ impl External {
             }
         };
         call.push(&self.id);
-        self.run(&call, files)?;
+        command::run(self, &call, files, is_frozen)?;
         let pid = std::fs::read_to_string(&pid_file).map_err(because("read the PID file"))?;
         let number = pid.trim().parse().ok().and_then(Pid::from_raw);
         let number = number.ok_or_else(|| because("read the PID file")(&pid))?;
@@ -125,8 +130,8 @@ impl External {
         })
     }
 
-    fn run(&self, call: &[&str], stdio: Option<[OwnedFd; 3]>) -> Result<(), StartError> {
-        command::run(self, call, stdio)
+    fn run(&self, call: &[&str]) -> Result<(), StartError> {
+        command::run(self, call, None, &|| false)
     }
 
     fn dir(&self) -> &Path {

@@ -365,3 +365,36 @@ fn another_runtime_in_a_user_namespace() {
     assert_eq!(out, "0 65536\n0\n0\n0\n1");
     e.ok(&["volume", "rm", &volume]);
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn an_exec_caught_by_a_freeze_blocks_no_daemon_start() {
+    use std::os::unix::fs::PermissionsExt;
+    let mut e = Engine::start();
+    let Some(host) = e.host() else { return };
+    // runc hangs like this when the container freezes after runc has checked its state.
+    let runtime = host.dir().join("runtime");
+    let script = format!(
+        "#!/bin/sh\ncase $* in *' exec '*) : >$0.called; exec sleep 600;; esac\nexec {} \"$@\"\n",
+        require(Tool::Runc)
+    );
+    std::fs::write(&runtime, script).unwrap();
+    std::fs::set_permissions(&runtime, PermissionsExt::from_mode(0o755)).unwrap();
+    host.stop();
+    host.args
+        .push(format!("--add-runtime=hangs={}", runtime.display()));
+    host.start();
+    let id = host.docker_ok(&["run", "-d", "--runtime=hangs", IMAGE, "sleep", "600"]);
+    let mut exec = host.docker_command(&["exec", &id, "true"]).spawn().unwrap();
+    eventually("the runtime is called", Duration::from_secs(30), || {
+        runtime.with_extension("called").exists().then_some(())
+    });
+    host.docker_ok(&["pause", &id]);
+    host.kill();
+    exec.wait().unwrap();
+    host.start();
+    assert_eq!(
+        host.docker_ok(&["inspect", "-f", "{{.State.Status}}", &id]),
+        "paused"
+    );
+}
