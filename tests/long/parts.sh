@@ -276,7 +276,7 @@ part_schedules() {
 # Checks all invariants of the leader's decisions at each log entry, under random changes and faults (SHOAL_SEEDS=100,
 # SHOAL_STEPS=50000, SHOAL_FIRST_SEED).
 part_invariants() {
-  SHOAL_SEEDS=${SHOAL_SEEDS:-100} SHOAL_STEPS=${SHOAL_STEPS:-50000} profile=simulation cargo_test tests/sim whatever_happens
+  SHOAL_SEEDS=${SHOAL_SEEDS:-100} SHOAL_STEPS=${SHOAL_STEPS:-50000} profile=simulation cargo_test tests/sim --include-ignored whatever_happens long_random_runs
 }
 
 # Runs the conformance tests on the reference engine (SHOAL_TESTS='FILTER...'; SHOAL_RECORD=1 records the stories).

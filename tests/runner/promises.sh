@@ -9,7 +9,7 @@ promises=(
   # Failover
   'tests/cluster failures:: failover:: problems::faults a_rebalance_under_load'
   'tests/cluster certificates::faults certificates_of_two_minutes when_the_leader_is_killed_during_the_order'
-  'tests/sim whatever_happens plane::failover random_outages'
+  'tests/sim long_random_runs plane::failover random_outages'
   # Data
   'tests/cluster points::databases backup_jobs::faults compose::recovery:: rootless_nodes::data long_sequences'
   'tests/cluster postgres_in_a_project_folder an_interrupted_deploy_is_finished'
@@ -30,14 +30,14 @@ step_fixtures() {
 }
 
 step_promises() {
-  local promise directory names filter='none()'
+  local promise directory names crate filter='none()'
   step_fixtures
   export SHOAL_ROUNDS=2 SHOAL_FAILOVERS=6 SHOAL_RENEWALS=2 SHOAL_SEED=2 SHOAL_SEQUENCES=2 SHOAL_ACTIONS=12 SHOAL_SHRINK=0
-  # Other seeds than the fast tier has. For whatever_happens, SHOAL_SEEDS is the end of the range: it runs five long ones.
-  export SHOAL_FIRST_SEED=50 SHOAL_SEEDS=55 SHOAL_STEPS=1001
+  export SHOAL_SEEDS=100
   for promise in "${promises[@]}"; do
     read -r directory names <<<"$promise"
-    filter+=" | binary_id(shoal-${directory//\//-}::it) & test(/${names// /|}/)"
+    crate=$(grep -m1 -oP '^name = "\K[^"]+' "$directory/Cargo.toml")
+    filter+=" | binary_id($crate::it) & test(/${names// /|}/)"
   done
   NEXTEST_PROFILE=promises run_tests promises --run-ignored all -E "$filter" "${arguments[@]}"
 }

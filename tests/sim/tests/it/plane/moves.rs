@@ -129,12 +129,14 @@ impl Model {
 
     /// None while a node is unreachable.
     fn work(&mut self, moving: &ReplicaMove) -> Option<MoveOutcome> {
+        // A move that no replica leads has no slot.
+        let slot: u64 = moving.volumes[0].source["data".len()..].parse().unwrap();
         let reach = |node: &NodeId| {
             self.world
                 .hosts
                 .get(node)
                 .filter(|host| host.alive && host.connected)
-                .map(|_| (moving.slot, node.clone()))
+                .map(|_| (slot, node.clone()))
         };
         let (source, target, lock) = (
             reach(&moving.source),

@@ -337,6 +337,16 @@ fn whatever_happens_the_cluster_comes_to_what_is_wanted() {
     }
 }
 
+/// In seed 52, a replica restarts with a volume that neither spec of its service has.
+#[test]
+#[ignore = "takes a minute: tests/run promises"]
+fn long_random_runs_converge() {
+    for seed in 50..56 {
+        println!("seed {seed}");
+        conclude(live(seed, 1001, if seed % 2 == 0 { 0 } else { 40 }), seed);
+    }
+}
+
 /// Few short runs end with a strict service, so these end with two that need every node, or more.
 #[test]
 fn strict_replicas_wait_only_for_real_conflicts() {
