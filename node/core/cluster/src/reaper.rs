@@ -47,10 +47,14 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
         }
         // A replica that has ended and is meant to stay ended is known by its last task.
         let rested = slot.rested();
-        // These tell on which node the replica's volumes are, now and after a rollback.
+        // These tell on which node the replica's volumes are, now and after a rollback. A replica that two updates have not
+        // reached restarts with a spec that the service no longer has.
+        let own = slot.tasks.iter().filter(|task| is_wanted(task));
         let with_volumes = specs
             .clone()
-            .filter_map(|spec| volumes::last_user(slot.tasks.iter(), &spec.task_template));
+            .map(|spec| &spec.task_template)
+            .chain(own.map(|task| &*task.spec))
+            .filter_map(|spec| volumes::last_user(slot.tasks.iter(), spec));
         // Its anonymous volumes would be deleted with it.
         let stopped = slot.tasks.iter().filter(|task| {
             let container = task.status.container.as_ref();
