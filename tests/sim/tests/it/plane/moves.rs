@@ -3,7 +3,9 @@
 
 use shoal_node_core_cluster::moves;
 use shoal_raft_objects::MovePhase::{self, *};
-use shoal_raft_objects::{Availability, FeatureLevel, MoveOutcome, NodeId, ReplicaMove, TaskState};
+use shoal_raft_objects::{
+    Availability, Cluster, FeatureLevel, MoveOutcome, NodeId, ReplicaMove, TaskState, Write,
+};
 use shoal_tests_sim::plane::story;
 use shoal_tests_sim::plane::world::World;
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,7 +84,15 @@ impl Model {
             ),
             None => moves::cancel(&state, &mut all, &service.id, slot),
         }?;
-        self.world.must(moves::store(&state, all).into_iter().collect());
+        // As a manager does. A move that no replica leads needs the volume records, which this level turns on.
+        let mut cluster = Cluster::clone(state.cluster().unwrap());
+        let level = &mut cluster.required_levels.managers;
+        *level = moves::required_level(&all).max(*level);
+        cluster.moves = all;
+        self.world.must(vec![Write::Update {
+            touched: cluster.meta.touched,
+            object: cluster.into(),
+        }]);
         Ok(moving)
     }
 
