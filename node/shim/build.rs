@@ -8,7 +8,8 @@
 use std::path::Path;
 
 fn main() {
-    println!("cargo:rerun-if-changed=build.rs");
+    // Relative to the package. The proxy shares this script, and watching a missing file would rebuild it every time.
+    println!("cargo:rerun-if-changed=Cargo.toml");
     let target = std::env::var("CARGO_CFG_TARGET_ENV").unwrap_or_default();
     let Some(out) = std::env::var_os("OUT_DIR") else {
         return;
