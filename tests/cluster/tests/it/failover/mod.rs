@@ -147,6 +147,12 @@ fn lose_quorum_then_owner(mut c: Cluster, options: &str) {
     faults::reconnect(&c.hosts[owner]);
     assert_eq!(clients.await_ack().task, first.task);
     heal(&mut c);
+    // A restarted manager waits two minutes for a node that it has not heard from. This job shows that it has.
+    let on_owner = format!("--constraint=node.hostname=={}", c.hosts[owner].name);
+    ok(
+        &c.hosts[0],
+        &format!("service create -q --no-resolve-image --mode=replicated-job {on_owner} {IMAGE} true"),
+    );
 
     await_protected(&c, &clients);
     Fault::Isolate.inject(&mut c, owner);
