@@ -29,10 +29,11 @@ const CAUSES: &[(FailureKind, &str, &[&str])] = &[
     (FailureKind::Target, "the target's certificate is not trusted; give the target its CA certificate", &["x509:"]),
     (FailureKind::Target, "the target is read-only", &["read-only file system"]),
     (FailureKind::Target, DOWN, &["dial tcp", "connection reset", "i/o timeout"]),
-    (FailureKind::Other, "this node cannot restore an owner, device or attribute; a rootless node needs every id in its range \
-        (/etc/subuid, /etc/subgid) and creates no devices, so use a node with root", &["lchown ", "mknod ", "xattr.lset "]),
     (FailureKind::Damaged, "the repository is damaged; `restic check` names the repair",
         &["contains errors", "is damaged", "ciphertext verification", "invalid data returned", "not found in", "is too short", "load(<", "readfull(<", "streampack"]),
+    // Last, because these calls also fail for a file that damage has kept from being restored.
+    (FailureKind::Other, "this node cannot restore an owner, device or attribute; a rootless node needs every id in its range \
+        (/etc/subuid, /etc/subgid) and creates no devices, so use a node with root", &["lchown ", "mknod ", "xattr.lset "]),
 ];
 
 #[derive(Default)]
@@ -173,6 +174,14 @@ mod tests {
         let mut diagnosis = Diagnosis::default();
         diagnosis.read(b"ignoring error for /f: xattr.LRemove /v/f security.selinux: permission denied");
         assert_eq!(diagnosis.failure(Some(1)).kind, FailureKind::Restic);
+    }
+
+    #[test]
+    fn a_file_lost_to_damage_is_not_blamed_on_the_node() {
+        let mut diagnosis = Diagnosis::default();
+        diagnosis.read(b"ignoring error for /f: decrypting blob failed: ciphertext verification failed");
+        diagnosis.read(b"ignoring error for /f: lchown /v/f: no such file or directory");
+        assert_eq!(diagnosis.failure(Some(1)).kind, FailureKind::Damaged);
     }
 
     #[test]
