@@ -94,8 +94,17 @@ impl Cluster {
 
     /// `prepare` gets each host before its daemon starts.
     pub fn form_prepared(managers: usize, workers: usize, prepare: impl FnMut(&mut Host)) -> Cluster {
+        Cluster::form_in(World::new(), managers, workers, prepare)
+    }
+
+    /// The same in a world of any provider.
+    pub fn form_in(
+        mut world: World,
+        managers: usize,
+        workers: usize,
+        prepare: impl FnMut(&mut Host),
+    ) -> Cluster {
         let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut world = World::new();
         let mut hosts: Vec<Host> = (0..managers + workers).map(|_| world.host()).collect();
         hosts.iter_mut().for_each(prepare);
         Cluster::join(turn, world, hosts, managers, |_| Vec::new())

@@ -14,7 +14,7 @@ pub use differences::Differences;
 pub use story::{Step, Story, tar};
 
 use shoal_tests_harness::{
-    Answer, Guests, Host, Registry, Tool, World, busybox_tar, docker, request, require, run, run_ok,
+    Answer, Guests, Host, Provider, Registry, Tool, World, busybox_tar, docker, request, require, run, run_ok,
 };
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -68,7 +68,7 @@ impl Engine {
 
     /// Our own daemon on a host of its own, whatever is under test; without [`IMAGE`].
     pub fn ours() -> Engine {
-        let mut world = World::new();
+        let mut world = World::on(Provider::Lan);
         let mut host = world.host();
         host.start();
         Engine {

@@ -15,6 +15,8 @@ pub struct Host {
     pub number: u8,
     pub netns: String,
     pub address: String,
+    /// The address that an outsider dials.
+    pub public_address: String,
     dir: PathBuf,
     daemon: Option<Child>,
     /// Further arguments for the daemon's next start.
@@ -39,6 +41,7 @@ impl Host {
             number: 0,
             netns,
             address: String::new(),
+            public_address: String::new(),
             dir,
             daemon: None,
             args: Vec::new(),

@@ -1,6 +1,6 @@
 //! Hosts for tests: network namespaces with real daemons in them, and real clients that talk to them.
 //!
-//! A [`World`] is a switch (a bridge in a namespace of its own) with [`Host`]s plugged into it. Each host has an
+//! A [`World`] is a [`Provider`]'s network, in a namespace of its own, with [`Host`]s on it. Each host has an
 //! address, a host name, a data root and a daemon. Dropping the world removes every trace of it, also when a test
 //! fails, and fails a test that leaked. Only the tests import this crate; it knows Shoal's binaries and nothing of its code.
 
@@ -13,8 +13,10 @@ mod leaks;
 mod pebble;
 mod process;
 mod programs;
+mod provider;
 mod registry;
 mod rootless;
+mod router;
 mod s3;
 pub mod script;
 mod switch;
@@ -28,6 +30,7 @@ pub use image::{busybox_tar, tar_of};
 pub use pebble::Pebble;
 pub use process::{family, kill_family, run, run_ok};
 pub use programs::binary;
+pub use provider::Provider;
 pub use registry::{Guests, Registry};
 pub use rootless::all_hosts_are_rootless;
 pub use s3::S3Server;

@@ -1,6 +1,8 @@
 //! The commands of `shoal-test-host`, which gives scripts the hosts that Rust tests get from [`World`].
 
-use crate::{World, isolate};
+use crate::router::Router;
+use crate::switch::add_netns;
+use crate::{Provider, World, isolate};
 use std::mem::ManuallyDrop;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -13,6 +15,9 @@ WORLD is a directory that names a switch with its hosts. Addresses are in a /24 
   switch WORLD [ADDRESS]                create the switch if it is missing; print the path of its namespace
   uplink WORLD ADDRESS                  connect this machine to the switch
   up WORLD HOST ADDRESS                 add a host: a network namespace and the directory WORLD/HOST
+  server WORLD HOST PROVIDER NUMBER     add a host as generic, hetzner, aws, google, digitalocean, oracle or wireguard
+                                        sets it up; print its private and public address. A world has one provider
+  outsider WORLD HOST PROVIDER NUMBER   add a host on that world's Internet
   rootless WORLD HOST NUMBER            make its daemon run as user 20000+NUMBER, whose home is WORLD/HOST
   start WORLD HOST PROGRAMS [ARG...]    start PROGRAMS/shoald; shoal.sock, shoald.pid and log are in WORLD/HOST
   exec WORLD HOST COMMAND...            run a command in the host's network
@@ -77,7 +82,23 @@ fn run_in_world(command: &str, dir: &Path, args: &[&str]) {
         }
         ("up", [name, address]) => {
             create(None);
-            world.connect(&host(name), address, None);
+            world.connect(&host(name), address);
+        }
+        ("server" | "outsider", [name, provider, number]) => {
+            let provider = Provider::parse(provider).unwrap_or_else(|| exit_with_usage());
+            let router = Router { switch, provider };
+            let mut host = host(name);
+            host.number = number.parse().unwrap_or_else(|_| exit_with_usage());
+            if !switch.netns().exists() {
+                create(None);
+                router.create();
+            }
+            add_netns(&host.netns);
+            match command {
+                "server" => router.connect(&mut host, dir),
+                _ => router.connect_outsider(&mut host),
+            }
+            println!("{} {}", host.address, host.public_address);
         }
         ("start", [name, programs, args @ ..]) => {
             // Detaches the daemon from the terminal. This fails only in the leader of a process group.

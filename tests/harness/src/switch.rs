@@ -18,6 +18,15 @@ impl Switch {
         Path::new(NAMESPACES).join(&self.name)
     }
 
+    /// A command in its namespace.
+    pub fn command(&self, program: &str) -> Command {
+        let mut command = Command::new("nsenter");
+        command
+            .arg(format!("--net={}", self.netns().display()))
+            .arg(program);
+        command
+    }
+
     pub fn create(&self, address: Option<&str>) {
         let netns = add_netns(&self.name);
         run_ok(&mut ip(&netns, "link add br0 up type bridge"));
@@ -73,7 +82,7 @@ pub(crate) fn short_hash(value: impl Hash) -> String {
     format!("{:08x}", hasher.finish() >> 32)
 }
 
-fn port(host: &str) -> String {
+pub(crate) fn port(host: &str) -> String {
     format!("p{}", short_hash(host))
 }
 

@@ -2,13 +2,17 @@
 
 use crate::host::Host;
 use crate::leaks;
+use crate::provider::{Provider, Public};
+use crate::router::{Router, public_link};
 use crate::switch::{NAMESPACES, Switch, add_netns, short_hash};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// See the crate's text. Several worlds live side by side: their names carry the process id and a counter.
 pub struct World {
     pub(crate) switch: Switch,
+    provider: Provider,
     dir: PathBuf,
     hosts: u8,
     /// The name of the test that created it. A script's world has none.
@@ -19,6 +23,10 @@ static WORLDS: AtomicU32 = AtomicU32::new(0);
 
 impl World {
     pub fn new() -> World {
+        World::on(Provider::Generic)
+    }
+
+    pub fn on(provider: Provider) -> World {
         let pid = std::process::id();
         let count = WORLDS.fetch_add(1, Ordering::Relaxed);
         let tag = format!("shoal-t{pid}x{count}");
@@ -30,11 +38,15 @@ impl World {
         std::fs::write(dir.join(".test"), &test).expect("a scratch file");
         let world = World {
             switch: Switch { name: tag },
+            provider,
             dir,
             hosts: 0,
             test: Some(test),
         };
         world.switch.create(None);
+        if let Some(router) = world.network() {
+            router.create();
+        }
         world
     }
 
@@ -44,6 +56,7 @@ impl World {
         let name = format!("shoal-w{}", short_hash(&dir));
         World {
             switch: Switch { name },
+            provider: Provider::Lan,
             dir,
             hosts: 0,
             test: None,
@@ -56,16 +69,54 @@ impl World {
 
     /// A further host: its namespace and its link are there, its daemon is not started yet.
     pub fn host(&mut self) -> Host {
-        self.hosts += 1;
-        let n = self.hosts;
-        let mut host = self.numbered_host(n);
-        host.number = n;
+        let mut host = self.next_host();
         // Hosts of different worlds never meet, so the same subnet may serve them all.
-        host.address = format!("10.84.0.{}", 10 + n);
-        self.connect(&host, &host.address, Some("10.84.0.1"));
+        match self.network() {
+            Some(router) => router.connect(&mut host, &self.dir),
+            None => self.connect_to_lan(&mut host),
+        }
         if crate::all_hosts_are_rootless() {
             host.make_rootless();
         }
+        host
+    }
+
+    /// A host on the Internet, such as a visitor's or a laptop. It reaches only the others' public addresses.
+    pub fn outsider(&mut self) -> Host {
+        let mut host = self.next_host();
+        match self.network() {
+            Some(router) => router.connect_outsider(&mut host),
+            None => self.connect_to_lan(&mut host),
+        }
+        host
+    }
+
+    /// A command on the router.
+    pub fn router(&self, program: &str) -> Command {
+        self.switch.command(program)
+    }
+
+    fn network(&self) -> Option<Router<'_>> {
+        (self.provider != Provider::Lan).then_some(Router {
+            switch: &self.switch,
+            provider: self.provider,
+        })
+    }
+
+    fn connect_to_lan(&self, host: &mut Host) {
+        let lan = Provider::Lan.set_up().private;
+        host.address = lan.address(host.number);
+        host.public_address = host.address.clone();
+        let netns = Path::new(NAMESPACES).join(&host.netns);
+        self.switch
+            .plug(&host.name, &netns, lan.device, &host.address, Some(lan.gateway));
+    }
+
+    fn next_host(&mut self) -> Host {
+        self.hosts += 1;
+        let mut host = self.numbered_host(self.hosts);
+        host.number = self.hosts;
+        add_netns(&host.netns);
         host
     }
 
@@ -99,15 +150,22 @@ impl World {
         Ok(())
     }
 
-    /// Takes a host's link down (`up` false) or up again.
+    /// Takes a host's links down (`up` false) or up again.
     pub fn set_link(&self, host: &Host, up: bool) {
-        self.switch.set_link(&host.name, up);
+        let public =
+            host.address != host.public_address && matches!(self.provider.set_up().public, Public::Link(_));
+        if public {
+            self.switch.set_link(&public_link(host), up);
+        }
+        if !public || self.provider != Provider::WireGuard {
+            self.switch.set_link(&host.name, up);
+        }
     }
 
-    /// Creates a host's namespace and its link.
-    pub(crate) fn connect(&self, host: &Host, address: &str, gateway: Option<&str>) {
+    /// Creates the namespace and the link of a script's host.
+    pub(crate) fn connect(&self, host: &Host, address: &str) {
         self.switch
-            .plug(&host.name, &add_netns(&host.netns), "eth0", address, gateway);
+            .plug(&host.name, &add_netns(&host.netns), "eth0", address, None);
     }
 
     /// A host of a script, which need not exist yet.

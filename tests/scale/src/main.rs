@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use load::{p99_ms, reach};
 use managers::{create_service, get, list};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use shoal_tests_harness::{Host, World};
+use shoal_tests_harness::{Host, Provider, World};
 use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -72,7 +72,7 @@ fn run(options: Options) -> Result<()> {
         options.nodes
     );
     setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let mut daemon = || {
         let mut host = world.host();
         host.start();

@@ -135,12 +135,12 @@ fn faults_of_a_nodes_network_are_repaired_within_seconds() {
 fn a_node_whose_address_changes_is_found_at_the_new_one() {
     let (mut cluster, client) = at_work();
     let before = cluster.pids(2);
-    let (old, new) = (cluster.hosts[2].address.clone(), "10.84.0.200".to_owned());
+    let (old, new) = (cluster.hosts[2].address.clone(), "10.0.0.200".to_owned());
     // The other way round, the kernel would take the new one away with the old one.
     for line in [
-        format!("address del {old}/24 dev eth0"),
-        format!("address add {new}/24 dev eth0"),
-        "route replace default via 10.84.0.1".to_owned(),
+        format!("address del {old}/32 dev eth0"),
+        format!("address add {new}/32 dev eth0"),
+        "route replace default via 10.0.0.254 dev eth0 onlink".to_owned(),
     ] {
         let netns = cluster.hosts[2].netns.clone();
         let done = Command::new("ip")

@@ -90,7 +90,7 @@ fn refusals_speak_dockers_words() {
     let err = two.docker_err(&[&["swarm", "init"][..], &pool].concat());
     assert!(err.contains("Subnet size is too small for pool: 24"), "{err}");
     let token = one.docker_ok(&["swarm", "join-token", "-q", "worker"]);
-    let err = two.docker_err(&["swarm", "join", "--token", &token, "10.84.0.99:2377"]);
+    let err = two.docker_err(&["swarm", "join", "--token", &token, "10.0.0.99:2377"]);
     assert!(!err.is_empty());
     assert!(
         start.elapsed() < std::time::Duration::from_secs(40),

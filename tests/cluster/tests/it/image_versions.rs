@@ -7,7 +7,7 @@ use shoal_tests_harness::{Guests, Host, Registry, binary, busybox_tar, eventuall
 use std::time::Duration;
 
 pub const SOON: Duration = Duration::from_secs(90);
-pub const INSECURE: &str = r#"{"insecure-registries": ["10.84.0.0/24"]}"#;
+pub const INSECURE: &str = r#"{"insecure-registries": ["10.0.0.0/24"]}"#;
 /// Tasks stop at once and are replaced together.
 pub const QUICK: &str =
     "--no-resolve-image --stop-signal KILL --update-parallelism 0 --rollback-parallelism 0";

@@ -8,7 +8,7 @@ use std::time::Duration;
 const SOON: Duration = Duration::from_secs(40);
 /// No registry is there, and that is known at once.
 pub const LOCAL: &str = "127.0.0.1:1/team/app:1";
-pub const INSECURE: &str = r#"{"insecure-registries": ["10.84.0.0/24"]}"#;
+pub const INSECURE: &str = r#"{"insecure-registries": ["10.0.0.0/24"]}"#;
 
 pub fn id(host: &Host, image: &str) -> String {
     let out = host.docker(&["image", "inspect", "-f", "{{.Id}}", image]);

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 const SOON: Duration = Duration::from_secs(40);
 
 /// Exchanges the host's address for this one.
-fn readdress(host: &Host, new: &str) {
+fn readdress(host: &Host, new: &str, length: u8) {
     for change in [
-        format!("address del {}/24 dev eth0", host.address),
-        format!("address add {new}/24 dev eth0"),
+        format!("address del {}/32 dev eth0", host.address),
+        format!("address add {new}/{length} dev eth0"),
+        "route add default via 10.0.0.254 dev eth0 onlink".to_owned(),
     ] {
         run_ok(
             Command::new("ip")
@@ -46,16 +47,16 @@ fn a_manager_offers_its_hosts_new_address_to_nodes_that_join() {
     manager.docker_ok(&["swarm", "init"]);
     let old = format!("{}:2377", manager.address);
     assert!(join_command(&manager, "worker").is_some_and(|c| c.last() == Some(&old)));
-    readdress(&manager, "10.84.0.99");
+    readdress(&manager, "10.0.0.99", 32);
     let command = eventually("the new address is offered", SOON, || {
-        join_command(&manager, "worker").filter(|c| c.last().is_some_and(|a| a == "10.84.0.99:2377"))
+        join_command(&manager, "worker").filter(|c| c.last().is_some_and(|a| a == "10.0.0.99:2377"))
     });
     join(&worker, &command);
     eventually("both nodes are ready, at their addresses", SOON, || {
         let format = "{{.Status.State}} {{.Status.Addr}}";
         let names = ["host1", "host2"];
         let found = names.map(|name| manager.docker_ok(&["node", "inspect", "--format", format, name]));
-        let wanted = ["ready 10.84.0.99".to_owned(), format!("ready {}", worker.address)];
+        let wanted = ["ready 10.0.0.99".to_owned(), format!("ready {}", worker.address)];
         (found == wanted).then_some(())
     });
 }
@@ -70,11 +71,11 @@ fn managers_reach_one_that_has_moved_at_its_new_address() {
     let command = join_command(&hosts[0], "manager").expect("a command");
     hosts[1..].iter().for_each(|host| join(host, &command));
     await_managers(&hosts[0], 3);
-    readdress(&hosts[2], "10.84.0.99");
+    readdress(&hosts[2], "10.0.0.99", 32);
     eventually("it is reached at its new address", SOON, || {
         let format = "{{.ManagerStatus.Reachability}} {{.ManagerStatus.Addr}}";
         let shown = hosts[0].docker_ok(&["node", "inspect", "--format", format, "host3"]);
-        (shown == "reachable 10.84.0.99:2377").then_some(())
+        (shown == "reachable 10.0.0.99:2377").then_some(())
     });
     // It votes: the cluster survives the loss of another one.
     hosts[0].crash();
@@ -99,7 +100,7 @@ fn a_cluster_starts_again_with_all_addresses_changed() {
     c.hosts.iter_mut().for_each(Host::crash);
     for host in &mut c.hosts {
         let new = format!("10.85.0.{}", 100 - host.number);
-        readdress(host, &new);
+        readdress(host, &new, 24);
         host.address = new;
     }
     let begun = Instant::now();
@@ -131,7 +132,7 @@ fn a_worker_finds_its_manager_by_host_name() {
         unreachable!()
     };
     // The name is an address in a form that only the resolver reads, so that no name server is needed.
-    let (name, new) = ("10.84.99", "10.84.0.99");
+    let (name, new) = ("10.0.99", "10.0.0.99");
     let uts = format!("--uts=/proc/{}/ns/uts", manager.daemon_pid().unwrap());
     run_ok(Command::new("nsenter").args([&uts, "hostname", name]));
     // Its agent starts again and tells the name.
@@ -145,7 +146,7 @@ fn a_worker_finds_its_manager_by_host_name() {
     let deaf = "add table ip t; add chain ip t c { type filter hook input priority 0; }; add rule ip t c udp dport 2377 drop";
     run_ok(worker.command("nft").arg(deaf));
     manager.kill();
-    readdress(manager, new);
+    readdress(manager, new, 32);
     manager.start();
     eventually("the worker knows the new address", SOON, || {
         worker

@@ -103,7 +103,7 @@ fn a_published_port_answers_on_every_node_with_the_clients_address() {
     let tasks = places(&cluster.hosts[0], "web", "ingress");
     for host in &cluster.hosts {
         for task in &tasks {
-            let route = format!("route replace {task} via {}", host.address);
+            let route = format!("route replace {task} via {} dev eth0 onlink", host.address);
             let done = Command::new("ip")
                 .args(["-n", &client.netns])
                 .args(route.split(' '))

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
-const INSECURE: &str = r#"{"insecure-registries": ["10.84.0.0/24"]}"#;
+const INSECURE: &str = r#"{"insecure-registries": ["10.0.0.0/24"]}"#;
 
 fn docker(host: &Host, line: &str) -> String {
     host.docker_ok(&line.split(' ').collect::<Vec<_>>())

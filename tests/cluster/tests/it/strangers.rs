@@ -3,7 +3,7 @@
 
 use crate::mesh::*;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, eventually};
+use shoal_tests_harness::{Host, Provider, World, eventually};
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -103,7 +103,7 @@ fn on_bridge(host: &Host, network: &str) -> Vec<String> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stranger_reaches_published_ports_and_nothing_else() {
-    let mut cluster = Cluster::form(1, 1);
+    let mut cluster = Cluster::form_in(World::on(Provider::Lan), 1, 1, |_| {});
     let stranger = cluster.world.host();
     for host in cluster.hosts.iter().chain([&stranger]) {
         ip(host, &format!("address add {}/64 dev eth0 nodad", six(host)));

@@ -70,10 +70,7 @@ fn follow(hosts: &[Host], docker: &str) {
     let steps = steps();
     assert!(steps.iter().filter(|step| step.output.is_some()).count() >= 5);
     for step in steps {
-        let mut command = step.command;
-        for (index, host) in hosts.iter().enumerate() {
-            command = command.replace(&format!("10.0.0.{}", index + 1), &host.address);
-        }
+        let command = step.command;
         let host = &hosts[step.node];
         let script =
             format!("docker() {{ timeout 120 {docker} \"$@\"; }}; [ ! -d web ] || cd web; {command}");

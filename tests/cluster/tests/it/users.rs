@@ -186,18 +186,18 @@ fn a_user_reaches_every_node_until_it_is_removed() {
     run_ok(
         worker
             .command("ip")
-            .args(words("address add 10.84.0.200/24 dev eth0")),
+            .args(words("address add 10.0.0.200/32 dev eth0")),
     );
     let ann = worker.add_user("ann", ADMIN);
-    assert!(!is_valid_for(&ann, worker, "10.84.0.200"));
-    let keeper = worker.add_user("keeper", &["--role", "admin", "--host", "10.84.0.200"]);
+    assert!(!is_valid_for(&ann, worker, "10.0.0.200"));
+    let keeper = worker.add_user("keeper", &["--role", "admin", "--host", "10.0.0.200"]);
     assert_eq!(run_ok(&mut keeper.context_command(manager, NAME)), "host3");
     for (host, name) in c.hosts.iter().zip(["host1", "host2", "host3", "host4"]) {
         assert_eq!(ann.docker_ok(host, NAME), name);
         assert!(is_valid_for(&ann, host, name));
     }
     worker.add_user("other", &["--role", "admin", "--host", &manager.address]);
-    assert!(!is_valid_for(&ann, worker, &manager.address) && !is_valid_for(&ann, &c.hosts[3], "10.84.0.200"));
+    assert!(!is_valid_for(&ann, worker, &manager.address) && !is_valid_for(&ann, &c.hosts[3], "10.0.0.200"));
     assert_eq!(ann.docker_ok(worker, &["node", "ls", "-q"]).lines().count(), 4);
     for path in ["/swarm", "/info", "/shoal/users"] {
         assert!(!manager.api("GET", path, None).text().contains("PRIVATE KEY"));

@@ -19,7 +19,7 @@ networks: {proxy: {external: true}}
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_repeated_deploy_changes_nothing_and_keeps_the_rollback() {
-    let c = Cluster::form_with(1, 0, r#"{"insecure-registries": ["10.84.0.0/24"]}"#);
+    let c = Cluster::form_with(1, 0, r#"{"insecure-registries": ["10.0.0.0/24"]}"#);
     let host = &c.hosts[0];
     let registry = Registry::start_at(&host.address, Guests::Everybody, |program| host.command(program));
     let image = registry.name("app:1");

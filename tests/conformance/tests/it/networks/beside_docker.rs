@@ -2,7 +2,7 @@
 
 use super::shell::*;
 use shoal_tests_conformance::IMAGE;
-use shoal_tests_harness::{Host, World, eventually};
+use shoal_tests_harness::{Host, Provider, World, eventually};
 
 const DOCKER0: &str =
     "ip link add docker0 type bridge; ip address add 172.17.0.1/16 dev docker0; ip link set docker0 up";
@@ -17,7 +17,7 @@ fn default_bridge(host: &Host) -> String {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn dockers_bridge_and_subnets_are_not_shared() {
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let (mut host, outside) = (world.host(), world.host());
     sh(&host, &format!("{DOCKER0}; {CONTAINER}"));
     start(&mut host);
@@ -51,7 +51,7 @@ fn dockers_bridge_and_subnets_are_not_shared() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_docker0_left_behind_is_adopted_and_later_sharing_reported() {
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let (mut host, outside) = (world.host(), world.host());
     sh(&host, &format!("{DOCKER0}; iptables-nft -P FORWARD DROP"));
     start(&mut host);
@@ -73,7 +73,7 @@ fn a_docker0_left_behind_is_adopted_and_later_sharing_reported() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn forwarding_switched_on_by_shoal_serves_dockers_bridges_too() {
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let (mut host, outside, container) = (world.host(), world.host(), world.host());
     sh(&host, "echo 0 >/proc/sys/net/ipv4/ip_forward");
     start(&mut host);
@@ -115,7 +115,7 @@ fn the_drop_that_docker_28_leaves_closes_no_port() {
         "nft add rule inet shoal-user forward drop".to_owned(),
     );
     for (left, users_rule) in [iptables("iptables-nft"), iptables("iptables-legacy"), nftables] {
-        let mut world = World::new();
+        let mut world = World::on(Provider::Lan);
         let (mut host, outside) = (world.host(), world.host());
         sh(&host, &format!("{DOCKER0}; {left}"));
         start(&mut host);

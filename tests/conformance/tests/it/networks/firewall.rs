@@ -2,7 +2,7 @@
 
 use super::shell::*;
 use shoal_tests_conformance::IMAGE;
-use shoal_tests_harness::{Host, World, eventually};
+use shoal_tests_harness::{Host, Provider, World, eventually};
 
 const OWN_RULES: &str = "-A FORWARD -m devgroup --src-group 0x5a5a -j ACCEPT\n-A FORWARD -m devgroup --dst-group 0x5a5a -j ACCEPT";
 
@@ -16,7 +16,7 @@ fn reaches_outside(host: &Host, outside: &Host) -> bool {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_forward_policy_of_drop_does_not_cut_containers_off() {
     for iptables in ["iptables-nft", "iptables-legacy"] {
-        let mut world = World::new();
+        let mut world = World::on(Provider::Lan);
         let (mut host, outside) = (world.host(), world.host());
         sh(&host, &format!("{iptables} -P FORWARD DROP"));
         start(&mut host);
@@ -49,7 +49,7 @@ fn a_forward_policy_of_drop_does_not_cut_containers_off() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_firewall_that_starts_later_keeps_its_explicit_rules() {
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let (mut host, outside) = (world.host(), world.host());
     start(&mut host);
     serve(&host);
@@ -100,7 +100,7 @@ fn a_firewall_that_starts_later_keeps_its_explicit_rules() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn iptables_false_leaves_the_firewall_alone_and_warns() {
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let mut host = world.host();
     sh(&host, "iptables-nft -P FORWARD DROP");
     host.args.push("--iptables=false".into());

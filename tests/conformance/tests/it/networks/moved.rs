@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use shoal_tests_conformance::IMAGE;
-use shoal_tests_harness::{Host, World, binary, busybox_tar, run, run_ok};
+use shoal_tests_harness::{Host, Provider, World, binary, busybox_tar, run, run_ok};
 
 fn configure(host: &Host, config: &Value) {
     std::fs::write(host.dir().join("daemon.json"), config.to_string()).expect("a file");
@@ -22,7 +22,7 @@ fn addresses(host: &Host, link: &str) -> String {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_default_bridge_is_where_the_configuration_says() {
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let (mut host, other) = (world.host(), world.host());
     configure(
         &host,

@@ -205,7 +205,7 @@ fn a_container_without_ipv6_is_published_at_it_all_the_same() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_port_answers_link_local_clients() {
     use super::shell::{docker, sh, start};
-    let mut world = shoal_tests_harness::World::new();
+    let mut world = shoal_tests_harness::World::on(shoal_tests_harness::Provider::Lan);
     let (mut host, neighbour) = (world.host(), world.host());
     sh(&host, "ip address add fe80::1/64 dev eth0 nodad");
     sh(&neighbour, "ip address add fe80::2/64 dev eth0 nodad");

@@ -5,7 +5,7 @@
 //! ```
 
 use shoal_tests_conformance::IMAGE;
-use shoal_tests_harness::{Host, World, busybox_tar, eventually, run_ok};
+use shoal_tests_harness::{Host, Provider, World, busybox_tar, eventually, run_ok};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ impl Drop for Program {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_host_with_two_uplinks_serves_both_and_is_no_router() {
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let (mut host, left, right) = (world.host(), world.host(), world.host());
     let veth = format!("link add eth1 type veth peer name eth1 netns {}", right.netns);
     ip(
