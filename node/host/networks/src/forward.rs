@@ -27,6 +27,8 @@ struct State {
     switched: Switched,
     /// By family: this daemon has ensured that forwarding is enabled.
     on: [bool; 2],
+    /// The sysctl could not be written, so it is not watched.
+    read_only: bool,
 }
 
 /// The families that daemons of this data root enabled. Valid for one boot and one network namespace.
@@ -62,7 +64,7 @@ impl Forwarding {
             dir: dir.to_owned(),
             state: Mutex::new(State {
                 switched: saved.unwrap_or(now),
-                on: [false; 2],
+                ..State::default()
             }),
         }
     }
@@ -71,6 +73,22 @@ impl Forwarding {
     pub fn is_on(&self, wanted: [bool; 2]) -> bool {
         let on = self.state.lock().on;
         !self.may || wanted.into_iter().zip(on).all(|(wanted, on)| on || !wanted)
+    }
+
+    /// Returns whether another program has disabled forwarding, as `sysctl --system` does on Google's images. The next
+    /// [`Forwarding::switch_on`] then enables it again.
+    pub fn detect_reset(&self) -> bool {
+        let mut state = self.state.lock();
+        if state.read_only {
+            return false;
+        }
+        let mut reset = false;
+        for (v6, on) in [false, true].into_iter().zip(&mut state.on) {
+            if *on && forwarding::is_enabled(v6).is_ok_and(|enabled| !enabled) {
+                (*on, reset) = (false, true);
+            }
+        }
+        reset
     }
 
     /// Returns the traffic that nftables must drop before [`Forwarding::switch_on`]. `wanted` is by family.
@@ -97,7 +115,7 @@ impl Forwarding {
         }
     }
 
-    /// Enables forwarding once the rules exist. It is not enabled again if the administrator disables it later.
+    /// Enables forwarding once the rules exist.
     pub fn switch_on(&self, wanted: [bool; 2]) {
         let mut state = self.state.lock();
         for v6 in [false, true] {
@@ -111,6 +129,7 @@ impl Forwarding {
                 continue;
             }
             if let Err(error) = forwarding::enable(v6) {
+                state.read_only = true;
                 tracing::warn!(%error, "could not enable IP forwarding; containers can reach only this host");
             }
         }

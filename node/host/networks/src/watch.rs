@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 /// Everything is checked this often, for changes that cause no notice: a veth that was taken off its bridge, a
 /// sysctl, a rule of iptables-legacy.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Without IP forwarding no container is reachable, so it is checked more often.
+const FORWARDING_INTERVAL: Duration = Duration::from_secs(2);
 /// The first delay after the firewall could not be configured; it doubles up to [`CHECK_INTERVAL`].
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The shortest time between two repairs.
@@ -67,8 +69,8 @@ impl Watcher {
             PollFd::new(&self.links, PollFlags::IN),
         ];
         let left = self.check_at.saturating_duration_since(Instant::now());
-        let timeout = Timespec::try_from(left).unwrap_or_default();
-        matches!(poll(&mut fds, Some(&timeout)), Ok(0) | Err(_)) || Instant::now() >= self.check_at
+        let timeout = Timespec::try_from(left.min(FORWARDING_INTERVAL)).unwrap_or_default();
+        poll(&mut fds, Some(&timeout)).is_err() || Instant::now() >= self.check_at
     }
 
     /// Returns whether there was anything to do.
@@ -89,7 +91,13 @@ impl Watcher {
         {
             tracing::warn!(%error, "could not repair the rootless uplink");
         }
-        let repair = due || rules.own || own_link;
+        let reset = !table.inner.ended.load(Ordering::Relaxed) && table.inner.forwarding.detect_reset();
+        if reset {
+            tracing::warn!(
+                "IP forwarding was disabled, so it is enabled again; remove that setting from /etc/sysctl.d, or use --ip-forward=false"
+            );
+        }
+        let repair = due || reset || rules.own || own_link;
         let mut interfaces = None;
         if repair {
             user_chains();

@@ -5,8 +5,8 @@
 
 mod dbus;
 mod firewalld;
+mod input;
 mod iptables;
-mod ufw;
 
 use parking_lot::Mutex;
 
@@ -105,7 +105,7 @@ impl HostFirewall {
         let Some(ports) = &*wanted else { return Ok(()) };
         for (family, enabled) in [FAMILY_IP, FAMILY_IP6].into_iter().zip(self.enabled) {
             if enabled {
-                ufw::open_ports(socket, family, ports)?;
+                input::open_ports(socket, family, ports)?;
             }
         }
         if let Some(mut firewalld) = self.firewalld(socket)? {
