@@ -1,11 +1,13 @@
 //! Global options, and the way from a command line to a command.
 
+use crate::exit::error_message;
+use crate::failover::{self, Scope};
 use crate::leaf::{Leaf, Session};
 use crate::parse::{one, switch, text};
 use crate::{commands, compat, help, settings};
 use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use shoal_api_client::{Client, Context, Target, TlsFiles, context_in_use, resolve};
+use shoal_api_client::{Client, Context, Error, Target, TlsFiles, context_in_use, resolve};
 use std::path::PathBuf;
 
 /// What only Docker's own command line does. It talks to the same daemon.
@@ -74,19 +76,29 @@ pub fn command() -> Command {
             "Private key file of the client certificate",
         ));
     for leaf in commands::all() {
-        for path in std::iter::once(&leaf.path).chain(leaf.also) {
-            root = insert(root, path, leaf);
+        for path in std::iter::once(&leaf.path).chain(leaf.also.iter().filter(|path| !is_alias(leaf, path))) {
+            let aliases = leaf
+                .also
+                .iter()
+                .filter(|other| *path == leaf.path && is_alias(leaf, other));
+            let aliases: Vec<_> = aliases.filter_map(|other| other.last().copied()).collect();
+            root = insert(root, path, &aliases, leaf);
         }
     }
     help::with_overview(compat::args(root, &[]))
 }
 
+/// Whether `path` is another name under the same noun, whose help then lists the command once.
+fn is_alias(leaf: &Leaf, path: &[&str]) -> bool {
+    path.len() > 1 && path[..path.len() - 1] == leaf.path[..leaf.path.len() - 1]
+}
+
 /// Puts a leaf under its nouns, making those that are not there yet.
-fn insert(parent: Command, path: &[&'static str], leaf: &Leaf) -> Command {
+fn insert(parent: Command, path: &[&'static str], aliases: &[&'static str], leaf: &Leaf) -> Command {
     match path {
         [] => parent,
         [name] => {
-            let command = (leaf.args)(Command::new(*name).about(leaf.about));
+            let command = (leaf.args)(Command::new(*name).about(leaf.about).visible_aliases(aliases));
             let command = help::with_examples(compat::args(command, leaf.path), leaf.path);
             let is_h_free = command.get_arguments().all(|arg| arg.get_short() != Some('h'));
             parent.subcommand(
@@ -106,9 +118,9 @@ fn insert(parent: Command, path: &[&'static str], leaf: &Leaf) -> Command {
                     .subcommand_required(true)
                     .arg_required_else_help(true)
                     .disable_help_subcommand(true);
-                return insert(parent.subcommand(group), path, leaf);
+                return insert(parent.subcommand(group), path, aliases, leaf);
             }
-            parent.mut_subcommand(*noun, |group| insert(group, rest, leaf))
+            parent.mut_subcommand(*noun, |group| insert(group, rest, aliases, leaf))
         }
     }
 }
@@ -138,25 +150,45 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         _ => target(matches, context)?,
     };
     let mut client = Client::new(target)?.carrying(settings::headers());
-    match settings::env("DOCKER_API_VERSION") {
-        Some(version) => client.speak(version.trim_start_matches('v')),
-        // `version` shows our half even where no daemon answers.
-        None if matches!(
-            path[..],
-            ["version" | "completion" | "man" | "help"] | ["context" | "machine" | "rootless", _]
-        ) => {}
-        // These check the host first, and some work while the daemon is down.
-        None if matches!(path[..], ["doctor"] | ["kubernetes", _]) => {}
+    let context = context_in_use(host, context, settings::env);
+    let version = settings::env("DOCKER_API_VERSION");
+    let scope = Scope::of(leaf.path, at);
+    match path[..] {
+        ["completion" | "man" | "help"] | ["context" | "kubernetes" | "machine" | "rootless", _] => {}
         // These reach their hosts by themselves.
-        None if matches!(path[..], ["swarm", "up" | "upgrade" | "probe"]) => {}
-        None => drop(client.negotiate().await?),
+        ["swarm", "up" | "probe"] => {}
+        ["swarm", "upgrade"] if at.contains_id("names") => {}
+        // These do a part of their work while no daemon responds.
+        ["version" | "doctor"] | ["swarm", "upgrade"] => {
+            if let Err(error) = failover::connect(&mut client, &context, scope).await
+                && !matches!(error.downcast_ref(), Some(Error::Connect { .. }))
+            {
+                return Err(error);
+            }
+        }
+        _ => {
+            if !failover::connect(&mut client, &context, scope).await? && version.is_none() {
+                client.negotiate().await?;
+            }
+        }
+    }
+    if let Some(version) = version {
+        client.speak(version.trim_start_matches('v'));
     }
     let session = Session {
         client,
-        context: context_in_use(host, context, settings::env),
+        context,
         root_command: command,
     };
-    (leaf.run)(&session, at).await
+    (leaf.run)(&session, at).await.inspect_err(|error| {
+        if let Some(loss) = session
+            .client
+            .take_loss()
+            .filter(|loss| !error_message(error).contains(loss))
+        {
+            eprintln!("{loss}");
+        }
+    })
 }
 
 fn target(matches: &ArgMatches, context: Option<&str>) -> Result<Target> {

@@ -1,13 +1,14 @@
 //! `shoal`: Docker's words for one engine or a cluster of them.
 //!
 //! Parses, asks one daemon through `api/client`, and prints as docker prints. It decides nothing that the daemon could
-//! decide, and keeps nothing between two commands.
+//! decide, and keeps nothing between two commands except a context's servers.
 
 mod app;
 mod commands;
 mod compat;
 mod credentials;
 mod exit;
+mod failover;
 mod format;
 mod help;
 mod json;

@@ -1,30 +1,24 @@
 //! Opening a byte stream to a target.
 
 use crate::error::{Error, Result};
+use crate::ssh::Ssh;
 use crate::target::{Target, TlsFiles};
+use bytes::Bytes;
+use http_body_util::combinators::BoxBody;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use shoal_api_tls as tls;
 use std::io;
-use std::pin::Pin;
-use std::process::Stdio;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
-/// For each `ssh -o` that carries a protocol. They notice a dead host, and undo settings that are meant for interactive logins.
-pub const SSH_OPTIONS: [&str; 6] = [
-    "ConnectTimeout=30",
-    "ServerAliveInterval=15",
-    "ServerAliveCountMax=8",
-    "RemoteCommand=none",
-    // It would write into the stream.
-    "PermitLocalCommand=no",
-    // Only one of several connections can have a forwarded port.
-    "ExitOnForwardFailure=no",
-];
+pub(crate) type Payload = BoxBody<Bytes, io::Error>;
+pub(crate) type Sender = http1::SendRequest<Payload>;
 
 /// Both directions of a byte stream.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -33,8 +27,11 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + ?Sized> Duplex for T {}
 /// A target made ready: certificates are read once.
 #[derive(Clone)]
 pub(crate) struct Connector {
-    target: Target,
+    pub target: Target,
     tls: Option<Arc<ClientConfig>>,
+    /// A second name to accept in the server's certificate, and whether it has proved necessary.
+    alias: Option<Arc<(String, AtomicBool)>>,
+    timeout: Option<Duration>,
 }
 
 impl Connector {
@@ -43,7 +40,12 @@ impl Connector {
             Target::Tcp { tls: Some(files), .. } => Some(Arc::new(tls_config(files)?)),
             _ => None,
         };
-        Ok(Connector { target, tls })
+        Ok(Connector {
+            target,
+            tls,
+            alias: None,
+            timeout: None,
+        })
     }
 
     pub(crate) fn with_tls(self, config: ClientConfig) -> Connector {
@@ -51,26 +53,26 @@ impl Connector {
         Connector { tls, ..self }
     }
 
-    /// ssh starts even if it cannot connect, so that failure shows only in the first request.
-    pub(crate) fn explain_first_failure(&self, error: Error) -> Error {
-        let (Target::Ssh { .. }, Error::Http(cause)) = (&self.target, &error) else {
-            return error;
+    pub(crate) fn redirected(&self, target: Target, alias: &str, timeout: Option<Duration>) -> Connector {
+        let files = match &self.target {
+            Target::Tcp { tls, .. } => tls.clone(),
+            _ => None,
         };
-        Error::Connect {
-            target: self.target.to_string(),
-            source: io::Error::other(if cause.is_parse() {
-                "the response is not HTTP; the login must print nothing in a non-interactive shell"
-            } else {
-                "ssh ended without a response; if a cluster's node is down, name another with -H ssh://HOST"
-            }),
+        Connector {
+            target: target.with_tls(files),
+            tls: self.tls.clone(),
+            alias: (!alias.is_empty()).then(|| Arc::new((alias.into(), AtomicBool::new(false)))),
+            timeout,
         }
     }
 
+    pub(crate) fn failed(&self, source: io::Error) -> Error {
+        let target = self.target.to_string();
+        Error::Connect { target, source }
+    }
+
     pub(crate) async fn open(&self) -> Result<Box<dyn Duplex>> {
-        let failed = |source| Error::Connect {
-            target: self.target.to_string(),
-            source,
-        };
+        let failed = |source| self.failed(source);
         match &self.target {
             #[cfg(unix)]
             Target::Unix(path) => Ok(Box::new(
@@ -89,25 +91,52 @@ impl Connector {
                 shoal_cli_platform::pipe::connect(name).await.map_err(failed)?,
             )),
             Target::Tcp { host, port, .. } => {
-                let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(failed)?;
-                stream.set_nodelay(true).map_err(failed)?;
-                let Some(config) = &self.tls else {
-                    return Ok(Box::new(stream));
+                let Some((alias, is_needed)) = self.alias.as_deref() else {
+                    return self.open_tcp(host, *port, host).await.map_err(failed);
                 };
-                let name = ServerName::try_from(host.clone()).map_err(|e| failed(io::Error::other(e)))?;
-                let connector = tokio_rustls::TlsConnector::from(config.clone());
-                Ok(Box::new(connector.connect(name, stream).await.map_err(failed)?))
+                if !is_needed.load(Ordering::Relaxed) {
+                    match self.open_tcp(host, *port, host).await {
+                        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                            is_needed.store(true, Ordering::Relaxed)
+                        }
+                        opened => return opened.map_err(failed),
+                    }
+                }
+                self.open_tcp(host, *port, alias).await.map_err(failed)
             }
             Target::Ssh {
                 destination,
                 port,
                 socket,
             } => {
-                let ssh = Ssh::open(destination, *port, socket.as_deref());
+                let ssh = Ssh::open(destination, *port, socket.as_deref(), self.timeout);
                 Ok(Box::new(ssh.map_err(failed)?))
             }
         }
     }
+
+    /// With TLS, the server's certificate must have `name`.
+    async fn open_tcp(&self, host: &str, port: u16, name: &str) -> io::Result<Box<dyn Duplex>> {
+        let stream = tokio::time::timeout(
+            self.timeout.unwrap_or(Duration::MAX),
+            TcpStream::connect((host, port)),
+        )
+        .await??;
+        stream.set_nodelay(true)?;
+        let Some(config) = &self.tls else {
+            return Ok(Box::new(stream));
+        };
+        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+        let connector = tokio_rustls::TlsConnector::from(config.clone());
+        Ok(Box::new(connector.connect(name, stream).await?))
+    }
+}
+
+/// Starts HTTP/1.1. The connection lives as long as the sender or a response, which reports its errors.
+pub(crate) async fn handshake(stream: Box<dyn Duplex>) -> Result<Sender> {
+    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection.with_upgrades());
+    Ok(sender)
 }
 
 fn tls_config(files: &TlsFiles) -> Result<ClientConfig> {
@@ -119,72 +148,4 @@ fn tls_config(files: &TlsFiles) -> Result<ClientConfig> {
     };
     let own = files.cert.as_deref().zip(files.key.as_deref());
     Ok(tls::client(trust, own)?)
-}
-
-/// `ssh HOST docker system dial-stdio`, as the docker CLI does it: the far daemon's socket on our pipe.
-struct Ssh {
-    // Kept so that ssh ends with the connection.
-    _child: Child,
-    stdin: Option<ChildStdin>,
-    stdout: ChildStdout,
-}
-
-impl Ssh {
-    fn open(destination: &str, port: Option<u16>, socket: Option<&str>) -> io::Result<Ssh> {
-        let mut command = Command::new("ssh");
-        command
-            .arg("-T")
-            .args(SSH_OPTIONS.into_iter().flat_map(|option| ["-o", option]));
-        if let Some(port) = port {
-            command.args(["-p", &port.to_string()]);
-        }
-        command.args(["--", destination, "docker"]);
-        if let Some(socket) = socket {
-            command.args(["--host", &format!("unix://{socket}")]);
-        }
-        command.args(["system", "dial-stdio"]);
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
-        let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err(io::Error::other("could not open pipes to ssh"));
-        };
-        Ok(Ssh {
-            _child: child,
-            stdin: Some(stdin),
-            stdout,
-        })
-    }
-}
-
-impl AsyncRead for Ssh {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stdout).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for Ssh {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        match &mut self.stdin {
-            Some(stdin) => Pin::new(stdin).poll_write(cx, buf),
-            None => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
-        }
-    }
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.stdin {
-            Some(stdin) => Pin::new(stdin).poll_flush(cx),
-            None => Poll::Ready(Ok(())),
-        }
-    }
-    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // Closing the pipe is the half-close that the far end sees.
-        self.stdin = None;
-        Poll::Ready(Ok(()))
-    }
 }

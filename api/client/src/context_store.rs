@@ -78,6 +78,15 @@ impl Context {
         })
     }
 
+    /// An additional field of `Metadata`; null if it is absent.
+    pub fn metadata(&self, field: &str) -> &Value {
+        &self.stored["Metadata"][field]
+    }
+
+    pub fn set_metadata(&mut self, field: &str, value: Value) {
+        self.stored["Metadata"][field] = value;
+    }
+
     /// The content of its `meta.json`.
     pub fn meta(&self) -> Value {
         let mut meta = self.stored.clone();
@@ -151,22 +160,11 @@ impl Contexts {
     pub fn save(&self, context: &Context) -> Result<()> {
         Context::check_name(&context.name)?;
         context.host.parse::<Target>()?;
-        let write = |folder: &Path, name: &str, content: &[u8]| {
-            let path = folder.join(name);
-            file::create_private_directory(folder)
-                .and_then(|()| file::replace(&path, content))
-                .map_err(Error::file("write", &path))
-        };
         let keys = self.key_folder(&context.name);
         for (name, content) in &context.tls {
             write(&keys, name, content)?;
         }
-        let meta = context.meta().to_string();
-        write(
-            &self.meta_folder(&context.name),
-            Context::META_FILE,
-            meta.as_bytes(),
-        )?;
+        self.save_meta(context)?;
         if context.tls.is_empty() {
             return remove_folder(&keys);
         }
@@ -178,6 +176,16 @@ impl Contexts {
             if_present(std::fs::remove_file(&path)).map_err(Error::file("remove", &path))?;
         }
         Ok(())
+    }
+
+    /// Replaces `meta.json` alone.
+    pub fn save_meta(&self, context: &Context) -> Result<()> {
+        let meta = context.meta().to_string();
+        write(
+            &self.meta_folder(&context.name),
+            Context::META_FILE,
+            meta.as_bytes(),
+        )
     }
 
     /// Removes a context, if it exists. If it was the current one, `default` becomes current.
@@ -239,6 +247,13 @@ fn id(name: &str) -> String {
         .iter()
         .map(|byte| format!("{byte:02x}"))
         .collect()
+}
+
+fn write(folder: &Path, name: &str, content: &[u8]) -> Result<()> {
+    let path = folder.join(name);
+    file::create_private_directory(folder)
+        .and_then(|()| file::replace(&path, content))
+        .map_err(Error::file("write", &path))
 }
 
 fn read_meta(folder: &Path) -> Result<Option<Context>> {

@@ -1,5 +1,7 @@
 //! What can go wrong between a client and a daemon.
 
+use crate::loss::Loss;
+
 pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug, thiserror::Error)]
@@ -11,7 +13,7 @@ pub enum Error {
     #[error("Error response from daemon: {message}")]
     Daemon { status: u16, message: String },
     #[error("connection to the daemon failed: {0}")]
-    Http(#[from] hyper::Error),
+    Http(#[source] hyper::Error),
     #[error("connection to the daemon failed: {0}")]
     Io(#[from] std::io::Error),
     #[error("invalid response from the daemon: {0}")]
@@ -30,6 +32,15 @@ pub enum Error {
     },
     #[error("{0}")]
     Target(String),
+}
+
+impl From<hyper::Error> for Error {
+    fn from(error: hyper::Error) -> Error {
+        match Loss::behind(&error) {
+            Some(loss) => Error::Io(loss.report()),
+            None => Error::Http(error),
+        }
+    }
 }
 
 impl Error {

@@ -2,23 +2,29 @@
 //!
 //! [`Target`] says where a daemon is (unix socket, TCP, TCP with TLS, ssh) as DOCKER_HOST and contexts name it; a
 //! [`Client`] speaks to it: JSON calls, streams and taken-over connections. It knows the wire, not the commands, and it
-//! never retries: a caller decides what a failure means.
+//! never retries: a caller decides what a failure means. A client and its clones share one ssh login.
 
 pub mod config_file;
 mod connect;
 mod context;
 mod context_store;
 mod error;
+mod link;
+mod loss;
 mod request;
+mod share;
+mod ssh;
 mod target;
 #[cfg(target_os = "linux")]
 mod user_socket;
 mod users;
 
-pub use connect::{Duplex, SSH_OPTIONS};
+pub use connect::Duplex;
 pub use context::{context_in_use, resolve};
 pub use context_store::{Context, Contexts};
 pub use error::{Error, Result};
 pub use request::{Body, ByteStream, Client, query};
+pub use share::Shared;
+pub use ssh::SSH_OPTIONS;
 pub use target::{Target, TlsFiles};
 pub use users::UserCredentials;

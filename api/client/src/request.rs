@@ -1,19 +1,21 @@
-//! Calls: one connection each, so that a taken-over or long stream never stands in another call's way.
+//! Calls. Each has its own connection, or its own stream of a shared link, so that a long one never delays another.
 
-use crate::connect::{Connector, Duplex};
+use crate::connect::{Connector, Duplex, Payload, handshake};
 use crate::error::{Error, Result};
+use crate::link::{Brief, Link};
 use crate::target::Target;
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_api_types::go::percent_encode;
+use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::AsyncRead;
 use tokio_util::io::ReaderStream;
 
@@ -43,7 +45,8 @@ impl Body {
 #[derive(Clone)]
 pub struct Client {
     connector: Connector,
-    target: Target,
+    /// None where connections are cheap.
+    link: Option<Arc<Link>>,
     version: String,
     /// Until then requests name no version, which an older daemon would refuse.
     is_version_agreed: bool,
@@ -54,19 +57,51 @@ pub struct Client {
 impl Client {
     /// Reads certificates; connects only when something is asked. Speaks the daemon's API until [`Client::negotiate`].
     pub fn new(target: Target) -> Result<Client> {
-        let connector = Connector::new(target.clone())?;
-        Ok(Client {
+        let headers = [(HOST, "docker"), (USER_AGENT, AGENT)]
+            .map(|(name, value)| (name, HeaderValue::from_static(value)));
+        Ok(Client::with(
+            Connector::new(target)?,
+            HeaderMap::from_iter(headers),
+        ))
+    }
+
+    fn with(connector: Connector, headers: HeaderMap) -> Client {
+        let is_expensive = matches!(connector.target, Target::Ssh { .. } | Target::Pipe(_));
+        Client {
+            link: is_expensive.then(|| Arc::new(Link::new(connector.target.clone()))),
             connector,
-            target,
             version: format!("{}.{}", API_MAX.0, API_MAX.1),
             is_version_agreed: false,
-            headers: HeaderMap::new(),
-        })
+            headers,
+        }
+    }
+
+    /// A new client for another server, with the same certificates and headers. That server's certificate may have
+    /// `alias` in place of its host. `timeout` limits each TCP connect.
+    pub fn redirected(&self, target: Target, alias: &str, timeout: Option<Duration>) -> Client {
+        Client::with(
+            self.connector.redirected(target, alias, timeout),
+            self.headers.clone(),
+        )
     }
 
     /// The same with headers that every request is to have.
-    pub fn carrying(self, headers: HeaderMap) -> Client {
-        Client { headers, ..self }
+    pub fn carrying(mut self, headers: HeaderMap) -> Client {
+        self.headers.extend(headers);
+        self
+    }
+
+    /// The message for a link that has broken, since gRPC and child programs hide the cause of their failure.
+    pub fn take_loss(&self) -> Option<String> {
+        let loss = &self.link.as_ref()?.loss;
+        loss.take().then(|| loss.to_string())
+    }
+
+    pub(crate) async fn is_multiplexed(&self) -> bool {
+        match &self.link {
+            Some(link) => link.is_multiplexed().await,
+            None => false,
+        }
     }
 
     /// The same with a TLS configuration that is not read from files.
@@ -82,7 +117,7 @@ impl Client {
     }
 
     pub fn target(&self) -> &Target {
-        &self.target
+        &self.connector.target
     }
 
     pub fn version(&self) -> &str {
@@ -103,9 +138,8 @@ impl Client {
     /// Takes the daemon's version if it is older. Returns the headers of `_ping`.
     pub async fn negotiate(&mut self) -> Result<HeaderMap> {
         let response = self
-            .send(Method::HEAD, "/_ping", Body::Empty, HeaderMap::new())
-            .await
-            .map_err(|error| self.connector.explain_first_failure(error))?;
+            .send(Method::HEAD, "/_ping", Body::Empty, HeaderMap::new(), Some(Brief))
+            .await?;
         if let Some(theirs) = response
             .headers()
             .get("api-version")
@@ -163,14 +197,16 @@ impl Client {
         body: Body,
         headers: HeaderMap,
     ) -> Result<T> {
-        let response = self.call(method, path, body, headers).await?;
+        let response = self.call(method, path, body, headers, Some(Brief)).await?;
         let bytes = response.into_body().collect().await?.to_bytes();
         Ok(serde_json::from_slice(&bytes)?)
     }
 
     /// A call whose answer does not matter beyond success. 304 is success: it was so already.
     pub async fn plain(&self, method: Method, path: &str, body: Body) -> Result<()> {
-        let response = self.call(method, path, body, HeaderMap::new()).await?;
+        let response = self
+            .call(method, path, body, HeaderMap::new(), Some(Brief))
+            .await?;
         response.into_body().collect().await?;
         Ok(())
     }
@@ -183,7 +219,7 @@ impl Client {
         body: Body,
         headers: HeaderMap,
     ) -> Result<(HeaderMap, ByteStream)> {
-        let response = self.call(method, path, body, headers).await?;
+        let response = self.call(method, path, body, headers, None).await?;
         let (parts, body) = response.into_parts();
         let frames = body.into_data_stream().map_err(Error::from);
         Ok((parts.headers, Box::pin(frames)))
@@ -237,7 +273,7 @@ impl Client {
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(UPGRADE, HeaderValue::from_static(protocol));
         let response = self
-            .send(Method::POST, &self.versioned(path), body, headers)
+            .send(Method::POST, &self.versioned(path), body, headers, None)
             .await?;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(Self::refused(response).await);
@@ -252,6 +288,11 @@ impl Client {
 
     /// The bare connection, for `system dial-stdio`.
     pub async fn dial(&self) -> Result<Box<dyn Duplex>> {
+        if let Some(link) = &self.link
+            && let Some(stream) = link.dial().await?
+        {
+            return Ok(stream);
+        }
         self.connector.open().await
     }
 
@@ -268,8 +309,11 @@ impl Client {
         path: &str,
         body: Body,
         headers: HeaderMap,
+        brief: Option<Brief>,
     ) -> Result<Response<Incoming>> {
-        let response = self.send(method, &self.versioned(path), body, headers).await?;
+        let response = self
+            .send(method, &self.versioned(path), body, headers, brief)
+            .await?;
         if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
             Ok(response)
         } else {
@@ -283,19 +327,18 @@ impl Client {
         path: &str,
         body: Body,
         headers: HeaderMap,
+        brief: Option<Brief>,
     ) -> Result<Response<Incoming>> {
-        let stream = self.connector.open().await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // The connection lives as long as its one response; its errors surface in the response's body.
-        tokio::spawn(connection.with_upgrades());
-        let mut request = Request::builder().method(method).uri(path).header(HOST, "docker");
+        let mut request = Request::builder().method(method).uri(path);
+        if let Some(brief) = brief {
+            request = request.extension(brief);
+        }
         if let Some(all) = request.headers_mut() {
-            all.insert(USER_AGENT, HeaderValue::from_static(AGENT));
             all.extend(self.headers.clone());
             all.extend(headers);
         }
         let full = |bytes: Vec<u8>| Full::from(bytes).map_err(|never| match never {}).boxed();
-        let (kind, body): (_, BoxBody<Bytes, std::io::Error>) = match body {
+        let (kind, body): (_, Payload) = match body {
             Body::Empty => (None, full(Vec::new())),
             Body::Json(bytes) => (Some("application/json"), full(bytes)),
             Body::Tar(reader) => {
@@ -306,7 +349,15 @@ impl Client {
         if let (Some(kind), Some(all)) = (kind, request.headers_mut()) {
             all.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
         }
-        Ok(sender.send_request(request.body(body)?).await?)
+        let request = request.body(body)?;
+        match &self.link {
+            // Boxed, so that the future of every call stays small.
+            Some(link) => link.send(&self.connector, &self.headers, request).boxed().await,
+            None => Ok(handshake(self.connector.open().await?)
+                .await?
+                .send_request(request)
+                .await?),
+        }
     }
 
     async fn refused(response: Response<Incoming>) -> Error {

@@ -118,8 +118,10 @@ impl FromStr for Target {
                     return Err(bad());
                 }
                 let (destination, port) = match rest.rsplit_once(':') {
-                    Some((destination, port)) => (destination, Some(port.parse().map_err(|_| bad())?)),
-                    None => (rest, None),
+                    Some((destination, port)) if !port.ends_with(']') => {
+                        (destination, Some(port.parse().map_err(|_| bad())?))
+                    }
+                    _ => (rest, None),
                 };
                 Ok(Target::Ssh {
                     destination: destination.to_owned(),
@@ -171,6 +173,7 @@ mod tests {
             ("tcp://host", "tcp://host:2375"),
             ("tcp://[::1]:99", "tcp://[::1]:99"),
             ("ssh://me@there:22", "ssh://me@there:22"),
+            ("ssh://me@[fd00::1]", "ssh://me@[fd00::1]"),
             ("ssh://there/", "ssh://there"),
             ("ssh://there/run/docker.sock", "ssh://there/run/docker.sock"),
         ] {

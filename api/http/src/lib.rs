@@ -23,6 +23,7 @@ mod gojson;
 mod hijack;
 mod layers;
 mod listen;
+mod multiplex;
 mod other_nodes;
 mod params;
 mod remote;

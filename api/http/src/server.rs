@@ -3,6 +3,7 @@
 use crate::connection::limit::Idle;
 use crate::connection::{ClientSocket, Exchange, Origin, Peer, layered};
 use crate::dispatch::dispatch;
+use crate::multiplex::{self, Streams};
 use crate::router::Router;
 use axum::body::Body;
 use http_body_util::BodyExt;
@@ -51,6 +52,8 @@ pub(crate) struct Client {
     pub idle: Arc<Idle>,
     /// Dropped when the connection is closed.
     pub guard: Option<DropGuard>,
+    /// Set if it may multiplex: on a Unix socket, where `dial-stdio` connects.
+    pub streams: Option<Streams>,
 }
 
 impl Client {
@@ -62,6 +65,7 @@ impl Client {
             certificates: Vec::new(),
             idle,
             guard: None,
+            streams: None,
         }
     }
 }
@@ -85,9 +89,9 @@ pub(crate) async fn serve_connection<IO>(
         certificates: client.certificates.into(),
         socket: client.socket,
     };
-    let router = Arc::new(router);
+    let (router, streams) = (Arc::new(router), client.streams);
     let service = service_fn(move |request: http::Request<Incoming>| {
-        let (router, origin) = (router.clone(), origin.clone());
+        let (router, origin, streams) = (router.clone(), origin.clone(), streams.clone());
         async move {
             let (head, body) = request.into_parts();
             // Without a whole body no client is left to answer: the connection's own error says why.
@@ -96,7 +100,11 @@ pub(crate) async fn serve_connection<IO>(
             if origin.caller.as_ref().is_some_and(|c| c.revoked.is_cancelled()) {
                 return Err(std::io::ErrorKind::PermissionDenied.into());
             }
-            Ok::<_, std::io::Error>(dispatch(&router, http::Request::from_parts(head, body), origin).await)
+            let request = http::Request::from_parts(head, body);
+            Ok::<_, std::io::Error>(match streams.filter(|_| multiplex::is_offer(&request)) {
+                Some(streams) => Box::pin(streams.accept(&router, request, origin)).await,
+                None => dispatch(&router, request, origin).await,
+            })
         }
     });
     let mut http = http1::Builder::new();

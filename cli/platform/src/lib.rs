@@ -18,6 +18,7 @@ mod windows;
 #[cfg(windows)]
 use windows as system;
 
+pub use system::companion;
 pub use system::process::{HOME_VARIABLE, Signals, host_name, interruption, run_main, user_id};
 pub use user::home;
 #[cfg(windows)]

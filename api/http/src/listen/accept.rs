@@ -5,6 +5,7 @@ use super::socket::{Bound, Listener};
 use super::users::{self, Authenticator};
 use crate::connection::ClientSocket;
 use crate::connection::limit::{ConnectionLimit, Idle};
+use crate::multiplex::Streams;
 use crate::router::Router;
 use crate::server::{Client, Limits, serve_connection};
 use rustls::ServerConfig;
@@ -16,6 +17,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -53,10 +55,12 @@ pub async fn serve(listener: Listener, router: Router, serving: Serving) {
         Bound::Unix { path, .. } => path.clone(),
         _ => None,
     };
+    let (streams, mut multiplexed) = mpsc::channel(1);
     loop {
         let accepted = tokio::select! {
             () = serving.shutdown.cancelled() => break,
             accepted = bound.accept() => accepted,
+            Some((socket, user)) = multiplexed.recv() => Ok(Socket::Unix(socket, user)),
         };
         let socket = match accepted {
             Ok(socket) => socket,
@@ -78,16 +82,17 @@ pub async fn serve(listener: Listener, router: Router, serving: Serving) {
             serving.shutdown.clone(),
             cut.clone(),
         );
+        let streams = streams.clone();
         tasks.spawn(async move {
             let idle = slot.idle.clone();
             tokio::select! {
-                () = socket.run(router, grant, limits, shutdown, idle.clone()) => {}
+                () = socket.run(router, grant, limits, shutdown, idle.clone(), streams) => {}
                 () = idle.must_close() => tracing::debug!("closed an idle connection: the connection limit is reached"),
                 () = cut.cancelled() => {}
             }
         });
     }
-    drop(bound);
+    drop((bound, multiplexed));
     if let Some(path) = path {
         remove_own(&path);
     }
@@ -104,7 +109,8 @@ fn remove_own(path: &PathBuf) {
 }
 
 enum Socket {
-    Unix(UnixStream),
+    /// With its user.
+    Unix(UnixStream, String),
     Tcp(TcpStream, SocketAddr),
     Tls(TcpStream, SocketAddr, Arc<ServerConfig>),
     User(TcpStream, SocketAddr, Arc<dyn Authenticator>),
@@ -113,7 +119,11 @@ enum Socket {
 impl Bound {
     async fn accept(&self) -> std::io::Result<Socket> {
         Ok(match self {
-            Self::Unix { listener, .. } => Socket::Unix(listener.accept().await?.0),
+            Self::Unix { listener, .. } => {
+                let socket = listener.accept().await?.0;
+                let user = peer_user(&socket);
+                Socket::Unix(socket, user)
+            }
             Self::Tcp(listener) => {
                 let (socket, address) = accept_tcp(listener).await?;
                 Socket::Tcp(socket, address)
@@ -148,6 +158,7 @@ impl Socket {
         limits: Limits,
         shutdown: CancellationToken,
         idle: Arc<Idle>,
+        listener: mpsc::Sender<(UnixStream, String)>,
     ) {
         let caller = |user: String, via: Via, address: String| Caller {
             identity: Identity {
@@ -159,9 +170,10 @@ impl Socket {
             revoked: CancellationToken::new(),
         };
         match self {
-            Self::Unix(socket) => {
+            Self::Unix(socket, user) => {
                 let mut client = Client::new(ClientSocket::of(&socket, ClientSocket::Unix), idle);
-                client.caller = Some(caller(peer_user(&socket), Via::Socket, String::new()));
+                client.caller = Some(caller(user.clone(), Via::Socket, String::new()));
+                client.streams = Some(Streams { listener, user });
                 serve_connection(socket, router, client, limits, shutdown).await;
             }
             Self::Tcp(socket, address) => {

@@ -12,6 +12,7 @@ mod hostile;
 mod leaving;
 mod limits;
 mod listeners;
+mod multiplex;
 mod mutated;
 mod route_table;
 mod stock_cli;

@@ -1,5 +1,6 @@
 //! Linux and macOS.
 
+pub mod companion;
 pub mod file;
 pub mod process;
 pub mod terminal;

@@ -320,14 +320,15 @@ pub(super) async fn follow_size(client: Client, path: String) {
     }
 }
 
-/// Sends our signals to the container.
-pub(super) async fn forward_signals(client: Client, id: String) {
-    let Ok(mut signals) = Signals::catch() else {
-        return;
-    };
-    loop {
-        let name = signals.receive().await;
-        let path = query(&format!("/containers/{id}/kill"), &[("signal", name)]);
-        let _ = client.post(&path).await;
+/// Sends our signals to the container. They are caught from this call on, before any of its output is shown.
+pub(super) fn forward_signals(client: Client, id: String) -> impl Future<Output = ()> {
+    let caught = Signals::catch();
+    async move {
+        let Ok(mut signals) = caught else { return };
+        loop {
+            let name = signals.receive().await;
+            let path = query(&format!("/containers/{id}/kill"), &[("signal", name)]);
+            let _ = client.post(&path).await;
+        }
     }
 }

@@ -7,9 +7,9 @@ use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use anyhow::Result;
 use clap::{Arg, ArgMatches};
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use serde_json::{Value as Json, json};
-use shoal_api_client::query;
+use shoal_api_client::{Error, query};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
@@ -52,10 +52,14 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
             false => (named.iter().map(|name| json!({"Id": name})).collect(), None),
         };
         // Each sample takes a second of measuring: side by side.
-        let rows = join_all(found.iter().map(|container| async move {
+        let rows = try_join_all(found.iter().map(|container| async move {
             let reference = container["Id"].text();
             let path = query(&format!("/containers/{reference}/stats"), &[("stream", "0")]);
-            let mut sample: Json = s.client.get(&path).await.unwrap_or_default();
+            let mut sample: Json = match s.client.get(&path).await {
+                Err(error @ (Error::Connect { .. } | Error::Io(_))) => return Err(error),
+                // The container may have been removed.
+                sample => sample.unwrap_or_default(),
+            };
             // A list across nodes has the one name `/NODE/NAME`.
             if let (Some([name]), true) = (
                 container["Names"].as_array().map(Vec::as_slice),
@@ -63,9 +67,9 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
             ) {
                 sample["name"] = name.clone();
             }
-            row(reference, &sample, on(m, "no-trunc"))
+            Ok(row(reference, &sample, on(m, "no-trunc")))
         }))
-        .await;
+        .await?;
         let columns = &[
             Column("CONTAINER ID", "ID"),
             Column("NAME", "Name"),

@@ -97,6 +97,10 @@ pub fn leaves() -> Vec<Leaf> {
 fn edit_args(command: Command) -> Command {
     name(command, "CONTEXT")
         .arg(one("description", "string", "Text that 'context ls' shows"))
+        .arg(switch(
+            "failover",
+            "Learn the cluster's managers, and use another one while this daemon is down; =false turns that off",
+        ))
         .arg(many(
             "docker",
             "The daemon: host=ADDRESS[,ca=FILE,cert=FILE,key=FILE,skip-tls-verify=true], or from=CONTEXT",

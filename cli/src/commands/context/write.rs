@@ -3,8 +3,9 @@
 use super::archive;
 use super::read::{find, read_pem};
 use crate::commands::values::csv;
+use crate::failover;
 use crate::leaf::Session;
-use crate::parse::{each, list, on, required, text};
+use crate::parse::{each, given, list, on, required, text};
 use crate::settings::{contexts, env};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::ArgMatches;
@@ -18,9 +19,7 @@ pub fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
         None => find(s, text(m, "from").unwrap_or(&s.context))?,
     };
     context.name = name.into();
-    if let Some(description) = text(m, "description") {
-        context.description = description.into();
-    }
+    apply_flags(m, &mut context);
     save(&context, "created")
 }
 
@@ -36,10 +35,9 @@ pub fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
             eprintln!("Context {name:?} keeps its TLS files. To drop them, remove it and create it again.");
         }
         (context.host, context.skip_tls_verify) = (new.host, new.skip_tls_verify);
+        failover::reset(&mut context);
     }
-    if let Some(description) = text(m, "description") {
-        context.description = description.into();
-    }
+    apply_flags(m, &mut context);
     save(&context, "updated")
 }
 
@@ -92,6 +90,15 @@ pub async fn remove(s: &Session, m: &ArgMatches) -> Result<u8> {
         store.remove(name)
     };
     each(&list(m, "names"), remove).await
+}
+
+fn apply_flags(m: &ArgMatches, context: &mut Context) {
+    if let Some(description) = text(m, "description") {
+        context.description = description.into();
+    }
+    if given(m, "failover") {
+        failover::set_enabled(context, on(m, "failover"));
+    }
 }
 
 fn unused_name(m: &ArgMatches) -> Result<&str> {

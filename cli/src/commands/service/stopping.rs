@@ -6,6 +6,7 @@ use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use anyhow::{Result, bail, ensure};
 use clap::{ArgMatches, Command};
+use shoal_api_client::Error;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels::{Affinity, COMPOSE, ServiceOptions};
 use shoal_api_types::swarm::{Service, ServiceCommand, Task};
@@ -100,6 +101,10 @@ pub async fn send(s: &Session, service: &Service, command: ServiceCommand) -> Re
     {
         Err(error) if error.status() == Some(404) => {
             bail!("could not {verb} service {name}: it was removed, or a daemon needs an upgrade")
+        }
+        // As text, so that no caller repeats it: the service would restart twice.
+        Err(error @ (Error::Http(_) | Error::Io(_))) if command == ServiceCommand::Restart => {
+            bail!("could not confirm the restart of service {name}: {error}")
         }
         sent => sent?,
     }

@@ -254,7 +254,12 @@ async fn build_by_compose(
     service: &Service,
     quiet: bool,
 ) -> Result<String> {
-    let mut connection = vec!["--host".to_owned(), s.client.target().to_string()];
+    let shared = s
+        .client
+        .share()
+        .await
+        .context("could not create a socket for Compose")?;
+    let mut connection = vec!["--host".to_owned(), shared.host.clone()];
     if let Target::Tcp { tls: Some(tls), .. } = s.client.target() {
         connection.push(if tls.verify { "--tlsverify" } else { "--tls" }.into());
         for (flag, file) in [

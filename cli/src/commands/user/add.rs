@@ -106,7 +106,10 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             bail!("--allow-build needs a newer version of Shoal on this node and on every manager");
         }
         confirm_domains(s, &name, &list(m, "domain")).await?;
-        write_output(output, &context_tar(&name, &description, &target, &credentials)?)
+        write_output(
+            output,
+            &context_tar(s, &name, &description, &target, &credentials).await?,
+        )
     };
     if let Err(error) = delivered.await {
         // Its key is lost, so the user would only occupy the name.
@@ -232,7 +235,8 @@ async fn test_access(
 }
 
 /// The format of `docker context export`.
-fn context_tar(
+async fn context_tar(
+    s: &Session,
     name: &str,
     description: &str,
     target: &Target,
@@ -245,6 +249,7 @@ fn context_tar(
         .into_iter()
         .zip(files)
         .collect();
+    crate::failover::describe_cluster(&s.client, &mut context).await;
     crate::commands::context::archive::pack(&context)
 }
 

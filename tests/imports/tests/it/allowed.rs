@@ -98,7 +98,9 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-conditions",
             "node-core-access",
             "node-core-problems",
+            "node-backups-scheduler",
             "node-engine",
+            "node-ingress-keeper",
             "node-membership",
             "node-os",
             "node-plugins",
@@ -493,7 +495,10 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     ("node-core-provision", &["api-types", "node-core-doctor"]),
-    ("node-core-doctor", &["node-core-host", "node-core-rootless"]),
+    (
+        "node-core-doctor",
+        &["api-types", "node-core-host", "node-core-rootless"],
+    ),
     ("node-core-kubernetes", &[]),
     ("node-core-machine", &[]),
     (
@@ -554,6 +559,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         "api-http",
         &[
             "api-backend",
+            "api-multiplex",
             "api-outbound",
             "api-tls",
             "api-types",
@@ -564,7 +570,13 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-core-access", &["api-types", "node-core-host"]),
     (
         "api-client",
-        &["cli-platform", "api-tls", "api-types", "node-core-rootless"],
+        &[
+            "cli-platform",
+            "api-multiplex",
+            "api-tls",
+            "api-types",
+            "node-core-rootless",
+        ],
     ),
     ("api-backend", &["api-types"]),
     (
@@ -581,6 +593,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     // Every crate that may do I/O may count into it, without an entry here.
     ("node-metrics", &[]),
     ("api-outbound", &["api-tls"]),
+    ("api-multiplex", &[]),
     ("api-streaming", &[]),
     ("api-tls", &["api-types"]),
     ("raft-objects", &["api-types"]),
