@@ -6,7 +6,10 @@ use crate::stream::BoxStream;
 use async_trait::async_trait;
 use bytes::Bytes;
 use shoal_api_types::Filters;
-use shoal_api_types::network::{Examined, Network, NetworkCreateRequest, NetworkCreateResponse};
+use shoal_api_types::network::{
+    Examined, Network, NetworkCreateRequest, NetworkCreateResponse, NetworkUpdateRequest,
+    NetworkUpdateResponse,
+};
 use shoal_api_types::swarm::*;
 use std::sync::Arc;
 
@@ -172,6 +175,7 @@ pub trait ClusterNetworks: Send + Sync {
     async fn networks(&self, filters: Filters) -> Result<Vec<Network>>;
     async fn network(&self, id: &str, verbose: bool) -> Result<Network>;
     async fn create_network(&self, request: NetworkCreateRequest) -> Result<NetworkCreateResponse>;
+    async fn update_network(&self, id: &str, request: NetworkUpdateRequest) -> Result<NetworkUpdateResponse>;
     async fn remove_network(&self, id: &str) -> Result<()>;
 }
 

@@ -223,3 +223,26 @@ pub struct Examined {
     #[serde(serialize_with = "crate::os_error::serialize")]
     pub error: String,
 }
+
+/// The body of `POST /shoal/networks/{id}/update`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NetworkUpdateRequest {
+    /// An IPv4 subnet or `auto`; empty for no change.
+    pub subnet: String,
+    pub encrypt: Option<bool>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NetworkUpdateResponse {
+    pub subnet: String,
+    /// The subnet that the network is leaving, if any.
+    pub old_subnet: String,
+    /// The names of the services and of the standalone containers that have addresses in it.
+    pub services: Vec<String>,
+    pub containers: Vec<String>,
+}
+
+/// Part of each finding in [`Examined`] that reports a blocked encrypted path.
+pub const ENCRYPTED_PATH_BLOCKED: &str = "for encrypted traffic";

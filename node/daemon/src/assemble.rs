@@ -205,10 +205,13 @@ async fn serve_with(
     let backups = shoal_node_backups_scheduler::Scheduler::new(swarm.clone(), backup_jobs.clone());
     backends.backups = Some(Arc::new(backups.clone()));
     let problems = Arc::new(ProblemService {
+        overlays: engine.overlays.clone(),
         swarm: swarm.clone(),
         containers: engine.containers.clone(),
         plugins: managed.clone(),
         conditions,
+        ingress: ingress.clone(),
+        backups: backups.clone(),
         monitor: Arc::new(monitor.clone()),
         proxies: outbound,
         swarm_dir: config.data_root.join("swarm"),

@@ -21,8 +21,9 @@ impl FeatureLevel {
     pub const V5: FeatureLevel = FeatureLevel(5);
     pub const V6: FeatureLevel = FeatureLevel(6);
     pub const V7: FeatureLevel = FeatureLevel(7);
+    pub const V8: FeatureLevel = FeatureLevel(8);
     /// The level of this build.
-    pub const CURRENT: FeatureLevel = FeatureLevel::V7;
+    pub const CURRENT: FeatureLevel = FeatureLevel::V8;
 }
 
 /// The levels that a cluster has made use of. They only rise, and a build below them is not admitted.

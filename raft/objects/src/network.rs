@@ -7,8 +7,14 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+pub use shoal_api_types::network::ENCRYPTED_PATH_BLOCKED;
+
 /// The driver of networks that span nodes.
 pub const OVERLAY: &str = "overlay";
+/// The driver option that turns encryption on.
+pub const ENCRYPTED: &str = "encrypted";
+/// The driver option that keeps a network's original subnet after a change, so that a stack's file still matches.
+pub const ORIGINAL_SUBNET: &str = "original-subnet";
 /// Any other driver is a plugin.
 pub const BUILT_IN_DRIVERS: [&str; 6] = ["bridge", "host", "ipvlan", "macvlan", "null", OVERLAY];
 /// Behind the id of a deleted network in its name.
@@ -74,7 +80,7 @@ impl NetworkSpec {
     /// Asked for by the option's presence, as Docker has it; `encrypted=false` says no.
     pub fn encrypted(&self) -> bool {
         self.driver_options
-            .get("encrypted")
+            .get(ENCRYPTED)
             .is_some_and(|value| value != "false")
     }
 
@@ -93,6 +99,9 @@ pub struct Subnet {
     pub ip_range: String,
     /// Kept free by the user's wish.
     pub reserved: Vec<String>,
+    /// It has been replaced, and is kept until no task has an address in it. Needs `FeatureLevel::V8` on all nodes.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub retired: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]

@@ -106,6 +106,40 @@ pub struct NodeDescription {
     /// Sorted, at most one of each kind.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
+    /// Stored once all managers have `FeatureLevel::V8`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub underlay: Option<Box<Underlay>>,
+}
+
+/// The IPv4 network around a node. Each list is sorted, and in CIDR notation.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Underlay {
+    /// With their host bits.
+    pub addresses: Vec<String>,
+    pub routes: Vec<String>,
+    pub name_servers: Vec<String>,
+    /// The subnets of its local container networks.
+    pub bridges: Vec<String>,
+    /// The largest packet that reaches all other nodes; `None` until the daemon has measured it.
+    pub mtu: Option<u32>,
+}
+
+impl Underlay {
+    const ENTRIES_MAX: usize = 64;
+
+    /// Limits its size in the Raft log.
+    pub fn bound(&mut self) {
+        for list in [
+            &mut self.addresses,
+            &mut self.routes,
+            &mut self.name_servers,
+            &mut self.bridges,
+        ] {
+            list.retain(|entry| entry.len() <= "255.255.255.255/32".len());
+            list.truncate(Self::ENTRIES_MAX);
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

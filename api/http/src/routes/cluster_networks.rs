@@ -19,6 +19,7 @@ pub(super) fn routes() -> Routes {
         .route("/swarm/networks/create", post(create))
         .route("/swarm/doctor", get(examine))
         .route("/swarm/networks/{id}", get(inspect).delete(remove))
+        .route("/shoal/networks/{id}/update", post(update))
 }
 
 async fn list(State(api): Api, params: Params) -> Answer {
@@ -41,6 +42,13 @@ async fn create(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     bounds::check_subnets(&request)?;
     let created = api.swarm.control()?.create_network(request).await?;
     Ok(reply::json_with(StatusCode::CREATED, &created))
+}
+
+async fn update(State(api): Api, Path(id): Path<String>, headers: HeaderMap, body: Body) -> Answer {
+    let request = body::json(&headers, body).await?;
+    Ok(reply::json(
+        &api.swarm.control()?.update_network(&id, request).await?,
+    ))
 }
 
 async fn remove(State(api): Api, Path(id): Path<String>) -> Answer {

@@ -37,6 +37,7 @@ pub const FAILOVER: &str = "shoal.volumes.failover";
 pub const FAILOVER_MAX_LOSS: &str = "shoal.volumes.failover.max-loss";
 
 pub const WORKER_FORWARDING: &str = "io.shoal.worker-forwarding";
+pub const ENCRYPT: &str = "io.shoal.encrypt";
 pub const MANAGERS: &str = "io.shoal.managers";
 pub const FULL_MESH_NODES: &str = "io.shoal.full-mesh-nodes";
 pub const PROMOTE: &str = "io.shoal.promote";

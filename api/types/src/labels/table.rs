@@ -42,6 +42,8 @@ const NODES_7: Levels = &[(None, Nodes(7))];
 pub const ALL: &[Label] = &[
     row(WORKER_FORWARDING, SWARM, OneOf(&["true", "false", "on", "off", "1", "0"]), Admin, ANY_BUILD,
         "[whether workers serve the cluster's API](../security/cluster-security.md#worker-forwarding); default `true`"),
+    row(ENCRYPT, SWARM, SWITCH, Admin, ANY_BUILD,
+        "[whether all overlay networks are encrypted](../deploy/networks.md#encryption); default `false`. An update that omits it keeps it"),
     row(MANAGERS, SWARM, OneOf(&["3", "5", "7"]), Admin, ANY_BUILD,
         "[the number of managers to keep](../security/cluster-security.md#managers)"),
     row(FULL_MESH_NODES, SWARM, Count, Admin, ANY_BUILD,

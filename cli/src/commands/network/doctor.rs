@@ -43,7 +43,7 @@ fn say(host: &str, found: &Json) -> u8 {
     let error = found["Error"].text();
     let differences = found["Differences"].as_array().cloned().unwrap_or_default();
     if error.is_empty() && differences.is_empty() {
-        println!("{host}: the kernel is as the cluster decided");
+        println!("{host}: no network problems found");
         return 0;
     }
     if !error.is_empty() {

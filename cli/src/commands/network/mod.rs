@@ -1,8 +1,10 @@
 //! `shoal network …`.
 
 mod doctor;
+pub mod encryption;
 mod ports;
 mod subnets;
+mod update;
 
 use crate::commands::container::{inspect, prune};
 use crate::commands::options::{Opt, Takes::*, apply, args, opt};
@@ -128,6 +130,9 @@ pub fn leaves() -> Vec<Leaf> {
                         }
                     }
                     let made: Json = s.client.submit("/networks/create", &body).await?;
+                    if !made["Warning"].text().is_empty() {
+                        eprintln!("WARNING: {}", made["Warning"].text());
+                    }
                     println!("{}", made["Id"].text());
                     Ok(0)
                 })
@@ -144,6 +149,7 @@ pub fn leaves() -> Vec<Leaf> {
         },
         connect(),
         disconnect(),
+        update::leaf(),
         doctor::leaf(),
         ports::leaf(),
         Leaf {

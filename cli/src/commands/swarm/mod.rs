@@ -12,6 +12,7 @@ mod up;
 mod update;
 mod upgrade;
 
+use crate::commands::network::encryption;
 use crate::commands::{options, shared_args};
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
@@ -31,6 +32,7 @@ pub fn leaves() -> Vec<Leaf> {
                 options::args(ca::settings(addresses(c)), update::SETTINGS)
                     .arg(switch("autolock", lock::AUTOLOCK_HELP))
                     .arg(role::forwarding_arg())
+                    .arg(encryption::cluster_arg())
                     .arg(switch(
                         "force-new-cluster",
                         "Recover from a lost quorum: keep the state, with this node as the only manager",
@@ -122,10 +124,11 @@ async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
     update::apply_settings(m, &mut body["Spec"])?;
     ca::apply_settings(m, &mut body["Spec"]["CAConfig"], &json!(""))?;
     role::apply_forwarding(m, &mut body["Spec"]);
+    encryption::apply(m, &mut body["Spec"]);
     if on(m, "force-new-cluster") && body["Spec"].get("Labels").is_some() {
         // The request's labels would replace those of the swarm, which cannot be read without a quorum.
         bail!(
-            "--worker-forwarding cannot be used with --force-new-cluster; run `shoal swarm update` afterwards"
+            "--encrypt and --worker-forwarding cannot be used with --force-new-cluster; run `shoal swarm update` afterwards"
         );
     }
     let begun = s.client.submit("/swarm/init", &body);

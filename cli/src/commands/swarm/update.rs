@@ -2,6 +2,7 @@
 
 use super::spec::send;
 use super::{ca, lock, role};
+use crate::commands::network::encryption;
 use crate::commands::options::{self, Opt, Takes::*, opt};
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
@@ -44,6 +45,7 @@ pub fn leaf() -> Leaf {
             options::args(ca::settings(c), SETTINGS)
                 .arg(switch("autolock", lock::AUTOLOCK_HELP))
                 .arg(role::forwarding_arg())
+                .arg(encryption::cluster_arg())
                 .arg(one(
                     "managers",
                     "int",
@@ -74,6 +76,7 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
         spec["Labels"][FULL_MESH_LABEL] = json!(nodes.to_string());
     }
     role::apply_forwarding(m, spec);
+    let encrypts = encryption::apply(m, spec);
     let autolock = &mut spec["EncryptionConfig"]["AutoLockManagers"];
     let locks = on(m, "autolock") && *autolock != true;
     if m.value_source("autolock") == Some(ValueSource::CommandLine) {
@@ -83,6 +86,15 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     println!("Swarm updated.");
     if locks {
         lock::how_to_unlock(s).await?;
+    }
+    if encrypts {
+        let undo = async {
+            let mut swarm: Json = s.client.get("/swarm").await?;
+            swarm["Spec"]["Labels"][shoal_api_types::labels::ENCRYPT] = json!("false");
+            send(s, &swarm, None).await
+        };
+        encryption::verify(s, undo).await?;
+        println!("All overlay networks are encrypted.");
     }
     Ok(0)
 }

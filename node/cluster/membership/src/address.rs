@@ -178,57 +178,6 @@ fn is_bridge(name: &str) -> bool {
     name.starts_with("docker") || name.starts_with("br-") || name.strip_prefix("ob").is_some_and(of_cluster)
 }
 
-/// Networks that this host is in, as far as they have IPv4 addresses: a cluster network that is routed keeps clear of them.
-pub fn own_networks() -> Vec<ipnet::Ipv4Net> {
-    let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let nets = interfaces.filter_map(|interface| {
-        let address = interface.address?.as_sockaddr_in()?.ip();
-        let mask = interface.netmask?.as_sockaddr_in()?.ip();
-        let net = ipnet::Ipv4Net::with_netmask(address, mask).ok()?;
-        (!address.is_loopback()).then(|| net.trunc())
-    });
-    nets.collect()
-}
-
-/// This host's name servers, and networks that it has routes to. A routed cluster network must not hide them.
-pub fn reached_networks() -> (Vec<ipnet::Ipv4Net>, Vec<ipnet::Ipv4Net>) {
-    let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
-    // Where the first one names a stub of this host's own, the second one has the servers behind it.
-    let files = ["/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"];
-    let servers = files.iter().flat_map(|file| name_servers(&read(file))).collect();
-    (servers, routes(&read("/proc/net/route")))
-}
-
-fn name_servers(text: &str) -> Vec<ipnet::Ipv4Net> {
-    let address = |line: &str| {
-        let mut words = line.split_whitespace();
-        let address = words
-            .next()
-            .filter(|word| *word == "nameserver")
-            .and(words.next())?;
-        address.parse::<Ipv4Addr>().ok()
-    };
-    let found = text.lines().filter_map(address);
-    found
-        .filter(|a| !a.is_loopback())
-        .map(ipnet::Ipv4Net::from)
-        .collect()
-}
-
-/// Of the kernel's list: interface, target, gateway, flags, three numbers, mask. Addresses are numbers in native byte order.
-fn routes(text: &str) -> Vec<ipnet::Ipv4Net> {
-    let route = |line: &str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let address = |at: usize| {
-            let number = u32::from_str_radix(words.get(at)?, 16).ok()?;
-            Some(Ipv4Addr::from(number.to_ne_bytes()))
-        };
-        let net = ipnet::Ipv4Net::with_netmask(address(1)?, address(7)?).ok()?;
-        (net.prefix_len() > 0).then_some(net)
-    };
-    text.lines().skip(1).filter_map(route).collect()
-}
-
 /// An address of this host.
 pub struct HostAddress {
     pub interface: String,
@@ -280,21 +229,6 @@ fn source_towards(addr: &str) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn name_servers_and_routes_are_parsed() {
-        let servers =
-            name_servers("# by hand\nnameserver 127.0.0.53\nnameserver 10.255.0.2 # one\nsearch x\n");
-        assert_eq!(servers, ["10.255.0.2/32".parse().unwrap()]);
-        let hex = |octets: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(octets));
-        let line = |target, mask| format!("eth0 {} 00000000 0001 0 0 0 {} 0 0 0\n", hex(target), hex(mask));
-        let text = format!(
-            "Iface Destination Gateway\n{}{}",
-            line([0; 4], [0; 4]),
-            line([10, 255, 0, 0], [255, 255, 0, 0])
-        );
-        assert_eq!(routes(&text), ["10.255.0.0/16".parse().unwrap()]);
-    }
 
     #[test]
     fn container_bridges_are_not_advertised() {

@@ -57,6 +57,7 @@ pub(crate) fn changes(runner: &TaskRunner) -> watch::Receiver<()> {
         runner.inventory.volumes.changes(),
     );
     let (mut conditions, mut data_path) = (runner.conditions.changes(), runner.overlays.condition());
+    let mut mtu = runner.overlays.path_mtu();
     let mut last = runner.description.value.subscribe();
     let (any, changes) = watch::channel(());
     tokio::spawn(async move {
@@ -66,6 +67,7 @@ pub(crate) fn changes(runner: &TaskRunner) -> watch::Receiver<()> {
                 Ok(()) = volumes.changed() => {}
                 Ok(()) = conditions.changed() => {}
                 Ok(()) = data_path.changed() => {}
+                Ok(()) = mtu.changed() => {}
                 Ok(()) = last.changed() => {}
                 () = any.closed() => return,
             }
@@ -120,9 +122,9 @@ async fn read(runner: &TaskRunner) -> NodeDescription {
     let engine = runner.clone();
     let stored = tokio::task::spawn_blocking(move || {
         let held = [image::held(&engine.images), engine.inventory.held_volumes()].concat();
-        (held, engine.overlays.key())
+        (held, engine.overlays.key(), engine.overlays.underlay())
     });
-    let (mut held, data_path_key) = stored.await.unwrap_or_default();
+    let (mut held, data_path_key, underlay) = stored.await.unwrap_or_default();
     held.sort_unstable();
     let gpus = run_options::offered_gpus(info.discovered_devices.iter().map(|device| device.id.as_str()));
     NodeDescription {
@@ -138,6 +140,7 @@ async fn read(runner: &TaskRunner) -> NodeDescription {
         images: held,
         generic: runner.generic.iter().cloned().chain(gpus).collect(),
         data_path_key,
+        underlay: underlay.map(Box::new),
         ..NodeDescription::default()
     }
 }

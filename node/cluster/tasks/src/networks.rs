@@ -57,6 +57,12 @@ pub async fn of_task(runner: &TaskRunner, task: &Task) -> Result<TaskNetworks, T
     let mut present = Vec::new();
     for attachment in &task.networks {
         let network = wait(&runner.overlays, attachment.network.as_str()).await?;
+        if !runner.overlays.has_subnet_of(attachment) {
+            let name = &network.name;
+            return Err(TaskError::Temporary(format!(
+                "the new subnet of network {name} is not available on this node yet"
+            )));
+        }
         let six = network.six(attachment);
         found
             .cluster

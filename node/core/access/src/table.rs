@@ -106,6 +106,8 @@ pub static RULES: &[Rule] = &[
     post("/networks/prune", "network", "prune", Admin),
     post("/networks/{id}/connect", "network", "connect", Admin),
     post("/networks/{id}/disconnect", "network", "disconnect", Admin),
+    post("/shoal/networks/{id}/update", "network", "update", Admin).served(Leader)
+        .doc("", "[changes the subnet](../deploy/networks.md#changing-a-subnet) or the encryption of an overlay network"),
     get("/swarm/networks", "network", "list", Admin).served(Leader)
         .doc("filters", "between nodes: lists the cluster's networks"),
     get("/swarm/networks/{id}", "network", "inspect", Admin).served(Leader)

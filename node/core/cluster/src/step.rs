@@ -66,6 +66,7 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
         allocator::attach(&mut draft, &memory.unaddressed, &mut pools),
     );
     allocator::forget_deleted(&mut draft);
+    allocator::settings::update_networks(&mut draft, !nodes.is_empty());
     memory.quarantine = quarantine;
     wake_at = earliest(wake_at, allocator::drain(&mut draft, memory));
     scheduler::place(&mut draft, memory, &services);

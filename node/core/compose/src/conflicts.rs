@@ -7,6 +7,7 @@ use shoal_node_core_cluster::{http, validate};
 use shoal_node_core_host::volume_options;
 use shoal_node_core_network::ipam;
 use shoal_node_core_schedule::cron;
+use shoal_raft_objects::network::{ENCRYPTED, ORIGINAL_SUBNET};
 use std::collections::BTreeMap;
 
 const SHARING_HINT: &str = "A deployer sees it only if its label shoal.shared-with names the stack";
@@ -114,6 +115,18 @@ fn network_conflict(network: &Network, cluster: &Cluster) -> Option<String> {
             "{name} exists as a network of this node alone: remove it (`docker compose down`), or use another name"
         ));
     }
+    // Encryption that was turned on later is kept, whatever the file says.
+    let [wants, has] = [&wanted.options, &found.options]
+        .map(|options| options.get(ENCRYPTED).is_some_and(|value| value != "false"));
+    if wants && !has && !network.external {
+        return Some(format!(
+            "the existing network {name} is not encrypted: run `shoal network update {name} --encrypt`"
+        ));
+    }
+    let has_subnet = |subnet: &String| {
+        found.options.get(ORIGINAL_SUBNET) == Some(subnet)
+            || found.ipam.config.iter().any(|has| has.subnet == *subnet)
+    };
     let mut pools = wanted.ipam.iter().flat_map(|ipam| ipam.config.iter());
     let differences = [
         ("driver", wanted.driver != found.driver),
@@ -128,7 +141,7 @@ fn network_conflict(network: &Network, cluster: &Cluster) -> Option<String> {
             wanted
                 .options
                 .iter()
-                .any(|(key, value)| found.options.get(key) != Some(value)),
+                .any(|(key, value)| key != ENCRYPTED && found.options.get(key) != Some(value)),
         ),
         (
             "labels",
@@ -137,10 +150,7 @@ fn network_conflict(network: &Network, cluster: &Cluster) -> Option<String> {
                 .iter()
                 .any(|(key, value)| key != STACK_LABEL && found.labels.get(key) != Some(value)),
         ),
-        (
-            "ipam",
-            pools.any(|pool| !found.ipam.config.iter().any(|has| has.subnet == pool.subnet)),
-        ),
+        ("ipam", pools.any(|pool| !has_subnet(&pool.subnet))),
     ];
     let (key, _) = differences
         .into_iter()

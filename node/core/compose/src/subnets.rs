@@ -194,5 +194,6 @@ fn subnet(pool: IpamConfig) -> Subnet {
         gateway: pool.gateway,
         ip_range: pool.ip_range,
         reserved: pool.auxiliary_addresses.into_map().into_values().collect(),
+        retired: false,
     }
 }

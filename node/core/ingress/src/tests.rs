@@ -78,7 +78,7 @@ impl World {
             subnet: "10.0.0.0/24".into(),
             ..Default::default()
         };
-        let network = networks::network(&world.state, "net".into(), spec, &[subnet], &[]).unwrap();
+        let network = networks::network(&world.state, "net".into(), spec, &[subnet]).unwrap();
         let mut writes = vec![Write::Create(cluster.into()), Write::Create(network.into())];
         for id in ["a", "b"] {
             let mut node = Node {

@@ -12,6 +12,7 @@ pub mod netplan;
 pub mod orphans;
 pub mod overlay;
 pub mod resolvconf;
+pub mod underlay;
 
 #[cfg(test)]
 mod mutated;

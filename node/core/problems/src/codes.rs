@@ -9,14 +9,23 @@ pub struct Code(pub &'static str, pub &'static str, pub Severity);
 
 pub const NO_QUORUM: Code = Code("no-quorum", "No quorum", Error);
 pub const QUORUM_AT_RISK: Code = Code("quorum-at-risk", "Quorum at risk", Error);
+pub const ONE_MANAGER: Code = Code("one-manager", "One manager", Warning);
+pub const TWO_MANAGERS: Code = Code("two-managers", "Two managers", Warning);
+pub const EVEN_MANAGERS: Code = Code("even-managers", "Even number of managers", Warning);
 
+pub const NODE_SHUT_DOWN: Code = Code("node-shut-down", "Shut down", Warning);
 pub const NODE_DOWN: Code = Code("node-down", "Down", Error);
 pub const NODE_UNREACHABLE: Code = Code("node-unreachable", "Not responding", Warning);
 pub const MANAGER_UNREACHABLE: Code = Code("manager-unreachable", "Unreachable", Error);
 pub const DISK_LOW: Code = Code("disk-low", "Disk almost full", Warning);
 pub const CERTIFICATE: Code = Code("certificate", "Certificate", Warning);
 pub const RAFT_LAG: Code = Code("raft-lag", "Raft lag", Warning);
-pub const DAEMON_WARNING: Code = Code("daemon-warning", "Warning", Warning);
+pub const DAEMON_WARNING: Code = Code("daemon-warning", "Daemon warning", Warning);
+pub const DATA_PATH_WARNING: Code = Code(DAEMON_WARNING.0, "Data path", Warning);
+
+pub const NETWORK_FAULT: Code = Code("network-fault", "Network fault", Error);
+pub const SUBNET_OVERLAP: Code = Code("subnet-overlap", "Subnet overlap", Error);
+pub const SUBNET_CHANGING: Code = Code("subnet-changing", "Subnet changing", Warning);
 
 pub const CRASH_LOOP: Code = Code("crash-loop", "Crash loop", Error);
 pub const OUT_OF_MEMORY: Code = Code("out-of-memory", "Out of memory", Error);
@@ -42,6 +51,7 @@ pub const BACKUP_OVERDUE: Code = Code("backup-overdue", "Backup overdue", Error)
 pub const BACKUP_DAMAGED: Code = Code("backup-damaged", "Backup damaged", Error);
 pub const BACKUP_TARGET_UNKNOWN: Code = Code("backup-target-unknown", "No backup target", Error);
 pub const RESTIC_MISSING: Code = Code("restic-missing", "No restic", Error);
+pub const BACKUP_UNAVAILABLE: Code = Code("backup-unavailable", "Cannot run backups", Warning);
 pub const BACKUP_PAUSED: Code = Code("backup-paused", "Backups paused", Warning);
 pub const BACKUP_NOT_RESTORED: Code = Code("backup-not-restored", "Not restored", Warning);
 pub const BACKUP_CHECK_FAILED: Code = Code("backup-check-failed", "Backup check failed", Warning);
@@ -62,6 +72,8 @@ pub const NO_CERTIFICATE: Code = Code("no-certificate", "No certificate", Error)
 pub const CERTIFICATE_EXPIRING: Code = Code("certificate-expiring", "Certificate expiring", Warning);
 pub const CERTIFICATE_EXPIRED: Code = Code("certificate-expired", "Certificate expired", Error);
 pub const ROUTE_REFUSED: Code = Code("route-refused", "Route refused", Error);
+pub const ROUTE_FAILING: Code = Code("route-failing", "Route failing", Error);
+pub const PORT_UNREACHABLE: Code = Code("port-unreachable", "Port unreachable", Error);
 pub const PROXY_FAILED: Code = Code("proxy-failed", "Proxy failed", Error);
 pub const NO_PROXY: Code = Code("no-proxy", "No proxy", Error);
 pub const INGRESS_PAUSED: Code = Code("ingress-paused", "Ingress paused", Warning);

@@ -8,6 +8,7 @@
 //! A problem's reason is built from fixed words, names and numbers. An error's own text may quote a command or a password,
 //! so it goes into the detail. No clock and no I/O. Called by `node/monitoring/problems`.
 
+mod advice;
 mod backups;
 mod codes;
 pub mod containers;
@@ -15,8 +16,10 @@ pub mod host;
 mod ingress;
 mod list;
 pub mod message;
+pub mod networks;
 mod nodes;
 mod replicas;
+mod routes;
 mod services;
 mod standbys;
 #[cfg(test)]

@@ -4,7 +4,7 @@ use crate::backups::Backups;
 use crate::codes::{BACKUP_TARGET_UNKNOWN, WEBHOOK_FAILING};
 use crate::replicas::Context;
 use crate::unsaved::FAILURES_MAX;
-use crate::{host, ingress, nodes, standbys};
+use crate::{advice, host, ingress, nodes, routes, standbys};
 use shoal_api_types::problems::{CLUSTER_SOURCE, NodeReport, Problem, ProblemKind, ProblemList, Unchecked};
 use shoal_node_core_cluster::{http, standby};
 use shoal_raft_objects::{NodeId, Now, Webhook};
@@ -54,8 +54,19 @@ pub fn list(input: &Input<'_>) -> ProblemList {
         ClusterView::Manager { state, .. } => Some(state),
         _ => None,
     };
+    if let ClusterView::Manager { state, voters } = input.cluster {
+        list.problems
+            .retain(|found| !nodes::is_due_to_reboot(state, found, input.now));
+        list.advice
+            .extend(advice::of_managers(state, voters.len()).filter(|_| input.has_leader));
+    }
+    let responding = input
+        .nodes
+        .iter()
+        .filter(|(_, _, response)| matches!(response, Response::Report(_) | Response::Refused));
     let shared = of_state(input)
         .into_iter()
+        .chain(responding.filter_map(|(id, name, _)| input.backups?.of_node(id, name)))
         .chain(
             input
                 .backups
@@ -181,7 +192,8 @@ fn of_state(input: &Input<'_>) -> Vec<Problem> {
             Response::Refused | Response::NotRequested => {}
         }
     }
-    let mut found = Vec::from_iter(nodes::quorum_at_risk(voters).filter(|_| input.has_leader));
+    let mut found =
+        Vec::from_iter(nodes::quorum_at_risk(state, voters, input.now).filter(|_| input.has_leader));
     for node in state.nodes().iter() {
         found.extend(nodes::problems(
             node,
@@ -196,12 +208,21 @@ fn of_state(input: &Input<'_>) -> Vec<Problem> {
             .iter()
             .flat_map(|service| context.service(service)),
     );
+    found.extend(crate::networks::problems(state));
     for status in standby::statuses(state, None, input.now) {
         found.extend(standbys::problems(state, &status, input.now.wall));
     }
     if http::enabled(state).is_some() {
         let status = shoal_node_core_ingress::status::of(state, input.now.wall);
         found.extend(ingress::problems(&status, input.now.wall));
+        let mut proxies = Vec::new();
+        for (id, name, response) in input.nodes {
+            if let Response::Report(report) = response {
+                found.extend(report.proxy.hung.then(|| ingress::hung_proxy(id, name)));
+                proxies.push((name.as_str(), &report.proxy));
+            }
+        }
+        found.extend(routes::problems(state, &proxies, input.now));
     }
     found
 }

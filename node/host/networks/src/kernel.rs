@@ -305,6 +305,7 @@ impl NetworkTable {
         // The interface index has changed.
         if created {
             self.bypass_again();
+            self.forget_interface_settings();
         }
     }
 }

@@ -108,7 +108,7 @@ pub(crate) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
         .map_err(|e| Error::from_source(Class::InvalidParameter, e))?;
     let zone = Arc::new(RwLock::new(Zone::new(&record.name)));
     let bridge = record.plan();
-    let net = Net {
+    let mut net = Net {
         _plugins: table.inner.drivers.hold(&record),
         record,
         bridge,
@@ -116,6 +116,19 @@ pub(crate) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
         zone,
     };
     let mut state = table.inner.state.lock();
+    // A cluster network changes under its containers, whose resolvers hold its zone.
+    if let Some(old) = state
+        .networks
+        .get(&net.record.id)
+        .filter(|old| old.record.driver == Driver::Overlay)
+    {
+        net.zone = old.zone.clone();
+        for pool in &mut net.pools {
+            if let Some(used) = old.pools.iter().find(|used| used.subnet() == pool.subnet()) {
+                pool.clone_from(used);
+            }
+        }
+    }
     state.networks.insert(net.record.id.clone(), net);
     Ok(())
 }

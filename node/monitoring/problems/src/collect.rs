@@ -26,11 +26,16 @@ impl ProblemService {
     pub(crate) async fn own_report(&self) -> Result<NodeReport> {
         let mut report = NodeReport {
             status: self.monitor.status().await?,
+            proxy: self.ingress.findings(),
             ..NodeReport::default()
         };
         report
             .problems
             .extend(self.conditions.check().await.iter().map(host::condition));
+        let findings = self.overlays.lasting_findings();
+        report
+            .problems
+            .extend(shoal_node_core_problems::networks::of_node(&findings));
         let plugins = self.plugins.failing().into_iter();
         report
             .problems
@@ -111,13 +116,18 @@ impl ProblemService {
             .map_or(Response::Silent, Response::Report);
         nodes.insert(0, (own.id, own.name, report));
 
+        let unfit_nodes = self.backups.unfit_nodes().await;
         let replica = self.swarm.replica();
         let backups = self
             .swarm
             .known()
             .zip(self.swarm.known())
             .filter(|_| replica.is_some() || self.swarm.is_single_host())
-            .map(|(targets, sources)| Backups { targets, sources });
+            .map(|(targets, sources)| Backups {
+                targets,
+                sources,
+                unfit_nodes,
+            });
         list(&Input {
             cluster: match &replica {
                 Some(replica) => ClusterView::Manager {

@@ -25,8 +25,11 @@ use std::time::UNIX_EPOCH;
 pub struct ProblemService {
     pub swarm: shoal_node_membership::Swarm,
     pub containers: shoal_node_engine::Containers,
+    pub overlays: shoal_node_engine::OverlayNetworks,
     pub plugins: shoal_node_plugins::Manager,
     pub conditions: shoal_node_conditions::Conditions,
+    pub ingress: shoal_node_ingress_keeper::Keeper,
+    pub backups: shoal_node_backups_scheduler::Scheduler,
     pub monitor: Arc<dyn shoal_api_backend::Monitor>,
     pub proxies: Proxies,
     /// Holds what a manager has sent without a quorum. It is deleted when the node leaves.

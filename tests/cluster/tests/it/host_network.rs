@@ -108,14 +108,14 @@ fn the_mtu_option_is_that_between_nodes() {
         "-d",
         "overlay",
         "-o",
-        &format!("{MTU}=1450"),
+        &format!("{MTU}=1400"),
         "mesh",
     ]);
     cluster.sleepers(0, "app", 1, &["--network", "mesh"]);
     let links = exec(host, "app", "ip link").expect("the links");
-    assert!(links.contains("mtu 1400"), "{links}");
+    assert!(links.contains("mtu 1350"), "{links}");
     assert_eq!(
         host.api("GET", "/networks/mesh", None).json()["Options"][MTU],
-        "1450"
+        "1400"
     );
 }

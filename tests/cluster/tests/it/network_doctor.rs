@@ -39,8 +39,14 @@ fn the_doctor_reports_a_blocked_or_narrow_data_path() {
         host,
         &["no reply from node host2", "no reply from node host1", "4789/udp"],
     );
-    block("udp dport 4789 meta length > 1300 drop");
-    await_findings(host, &["packets of 1450 bytes get no reply from node host2"]);
+    // No MTU is small enough for this path.
+    block("udp dport 4789 meta length > 600 drop");
+    let narrow = "packets of 1400 bytes get no reply from node host2";
+    await_findings(host, &[narrow]);
+    eventually("the status has the same finding", 2 * LIMIT, || {
+        let problems = host.api("GET", "/shoal/problems", None).text();
+        (problems.contains("network-fault") && problems.contains(narrow)).then_some(())
+    });
 
     block("accept");
     host.docker_ok(&["network", "create", "-d", "overlay", "-o", "encrypted", "sealed"]);

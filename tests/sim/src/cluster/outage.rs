@@ -170,7 +170,7 @@ fn deploy(world: &World) -> Result<Vec<(NodeId, u64)>, String> {
         ..Default::default()
     };
     let mesh =
-        networks::network(&leader.state(), "mesh".into(), spec, &[subnet], &[]).map_err(|e| e.to_string())?;
+        networks::network(&leader.state(), "mesh".into(), spec, &[subnet]).map_err(|e| e.to_string())?;
     let objects = [Object::from(mesh)]
         .into_iter()
         .chain(services().map(Object::from));

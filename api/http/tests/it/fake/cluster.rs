@@ -171,6 +171,13 @@ impl ClusterNetworks for Fake {
     async fn create_network(&self, _: NetworkCreateRequest) -> Result<NetworkCreateResponse> {
         Err(no_swarm())
     }
+    async fn update_network(
+        &self,
+        _: &str,
+        _: shoal_api_types::network::NetworkUpdateRequest,
+    ) -> Result<shoal_api_types::network::NetworkUpdateResponse> {
+        Err(no_swarm())
+    }
     async fn remove_network(&self, _: &str) -> Result<()> {
         Err(no_swarm())
     }

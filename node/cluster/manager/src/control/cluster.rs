@@ -10,6 +10,7 @@ use crate::{autolock, error};
 use async_trait::async_trait;
 use shoal_api_backend::{Class, ClusterSettings, Error, Result, UpdateSwarm};
 use shoal_api_types::swarm as api;
+use shoal_node_core_cluster::allocator::settings::{check_keys, encrypts_all};
 use shoal_node_drivers_certs::{Claims, Credentials, Token};
 use shoal_raft_objects::{Cluster, FeatureLevel, Refusal, Write};
 use std::sync::Arc;
@@ -41,6 +42,16 @@ impl ClusterSettings for Control {
             .await?;
         } else if let Some(setting) = newer_setting(&spec_from(&spec, &cluster.spec)?) {
             require(ledger, Scope::Managers, FeatureLevel::V1, setting).await?;
+        }
+        if encrypts_all(&spec_from(&spec, &cluster.spec)?) && !encrypts_all(&cluster.spec) {
+            check_keys(&ledger.state()).map_err(error::precondition)?;
+            require(
+                ledger,
+                Scope::Nodes,
+                FeatureLevel::V8,
+                "encrypting the whole cluster",
+            )
+            .await?;
         }
         let cluster = self.cluster_at(options.version).await?;
         let changed = updated(&cluster, &options, &spec, ledger.peers.credentials()).await?;

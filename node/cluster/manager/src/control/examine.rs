@@ -6,6 +6,7 @@ use shoal_api_backend::{NetworkDoctor, Result};
 use shoal_api_types::network::Examined as Shown;
 use shoal_api_wire::membership::membership_client::MembershipClient;
 use shoal_api_wire::membership::{ExamineRequest, Examined};
+use shoal_node_core_cluster::allocator::HostNetworks;
 use shoal_raft_objects::NodeState;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -41,6 +42,17 @@ impl NetworkDoctor for Control {
         for one in found.values_mut() {
             one.differences
                 .retain(|finding| !down.iter().any(|id| finding.contains(id)));
+        }
+        let hosts = HostNetworks::of(&state);
+        for overlap in state
+            .networks()
+            .iter()
+            .filter_map(|network| hosts.overlap(network))
+        {
+            if let Some(node) = found.get_mut(overlap.node.as_str()) {
+                node.differences
+                    .push(format!("{}; to repair it: {}", overlap.reason, overlap.remedy));
+            }
         }
         let shown = state.nodes().iter().map(|node| {
             let found = found.remove(node.id.as_str());

@@ -9,6 +9,7 @@ mod ingress;
 mod labels;
 mod logs;
 mod moves;
+mod network_update;
 mod networks;
 mod node;
 mod project_files;

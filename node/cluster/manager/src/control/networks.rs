@@ -10,7 +10,8 @@ use crate::ledger::WriteError;
 use async_trait::async_trait;
 use shoal_api_backend::{Class, ClusterNetworks, Error, Result};
 use shoal_api_types::network::{
-    Network as Shown, NetworkCreateRequest, NetworkCreateResponse, NetworkTask, PeerInfo, ServiceInfo,
+    Network as Shown, NetworkCreateRequest, NetworkCreateResponse, NetworkTask, NetworkUpdateRequest,
+    NetworkUpdateResponse, PeerInfo, ServiceInfo,
 };
 use shoal_api_types::{Dict, Filters, Slice};
 use shoal_node_core_cluster::allocator::networks::{self as allocate, Error as Impossible};
@@ -113,7 +114,7 @@ impl ClusterNetworks for Control {
                     ),
                 ));
             }
-            let network = match allocate::network(&state, id.clone(), spec.clone(), &subnets, &[]) {
+            let network = match allocate::network(&state, id.clone(), spec.clone(), &subnets) {
                 Ok(network) => network,
                 // Perhaps with a deleted network whose tasks are stopping: a stack that is deployed anew has the same subnets.
                 Err(Impossible::Overlap)
@@ -125,10 +126,7 @@ impl ClusterNetworks for Control {
                 Err(error) => return Err(impossible(error)),
             };
             attempts += 1;
-            let warning = match network.subnets.iter().filter(|s| !s.subnet.contains(':')).count() {
-                0 | 1 => "",
-                _ => "containers can use only the first IPv4 subnet of an overlay network",
-            };
+            let warning = check_subnets(&state, &network)?;
             match self
                 .manager
                 .ledger
@@ -138,7 +136,7 @@ impl ClusterNetworks for Control {
                 Ok(_) => {
                     return Ok(NetworkCreateResponse {
                         id: id.to_string(),
-                        warning: warning.into(),
+                        warning,
                     });
                 }
                 Err(WriteError::Refused(Refusal::Stale { .. })) => {}
@@ -153,6 +151,10 @@ impl ClusterNetworks for Control {
         Err(Error::system(format!(
             "network {name}: could not allocate an id and a subnet: concurrent requests took each candidate"
         )))
+    }
+
+    async fn update_network(&self, id: &str, request: NetworkUpdateRequest) -> Result<NetworkUpdateResponse> {
+        super::network_update::update(&self.manager.ledger, id, &request).await
     }
 
     async fn remove_network(&self, id: &str) -> Result<()> {
@@ -188,6 +190,24 @@ impl ClusterNetworks for Control {
             }
         }
     }
+}
+
+/// Returns the warning for a new network. The hosts route the ingress network, so that one must not hide a node.
+fn check_subnets(state: &State, network: &Network) -> Result<String> {
+    let mut warnings = Vec::new();
+    if let Some(overlap) = allocator::HostNetworks::of(state).overlap(network) {
+        if network.spec.ingress && overlap.hides_host {
+            return Err(invalid_argument(&format!(
+                "{}; choose another, or none",
+                overlap.reason
+            )));
+        }
+        warnings.push(overlap.reason);
+    }
+    if network.subnets.iter().filter(|s| !s.subnet.contains(':')).count() > 1 {
+        warnings.push("containers can use only the first IPv4 subnet of an overlay network".into());
+    }
+    Ok(warnings.join("; "))
 }
 
 fn impossible(error: Impossible) -> Error {

@@ -77,6 +77,17 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
     }
     if !given.annotations.labels.is_nil() {
         spec.annotations.labels = given.annotations.labels.clone().into_map();
+        // Only the value `false` ends encryption, not a client that replaces all labels.
+        if let Some((key, value)) = base
+            .annotations
+            .labels
+            .get_key_value(shoal_api_types::labels::ENCRYPT)
+        {
+            spec.annotations
+                .labels
+                .entry(key.clone())
+                .or_insert_with(|| value.clone());
+        }
         super::check_labels(&spec.annotations.labels, &base.annotations.labels)?;
     }
     labels::check(Place::Swarm, &spec.annotations.labels, &base.annotations.labels)

@@ -5,13 +5,14 @@ use crate::manager::Manager;
 use crate::{authority, conditions};
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_consensus::State;
+use shoal_raft_objects::node::Underlay;
 use shoal_raft_objects::{FeatureLevel, Node, NodeDescription, Refusal, Write, codec};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-/// The stored conditions and ports are compared with the reported ones this often. The last manager may have been upgraded meanwhile, or
+/// The stored conditions, ports and underlay are compared with the reported ones this often. The last manager may have been upgraded meanwhile, or
 /// the write of an earlier description may have been committed late.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -56,6 +57,7 @@ async fn keep_stored(
         state.node(&caller.node).is_some_and(|known| {
             known.description.conditions != conditions::with_reported(&state, known, &description.conditions)
                 || known.description.daemon_ports != daemon_ports(&state, known, &description)
+                || known.description.underlay != underlay(&state, known, &description)
         })
     };
     // Boxed, because this task lasts as long as the session.
@@ -77,6 +79,18 @@ fn daemon_ports(state: &State, known: &Node, reported: &NodeDescription) -> Opti
     ports
         .filter(|_| state.managers_support(FeatureLevel::V6))
         .cloned()
+}
+
+/// The underlay to store, under the same condition. A daemon that has just started has not measured the MTU yet.
+fn underlay(state: &State, known: &Node, reported: &NodeDescription) -> Option<Box<Underlay>> {
+    let known = known.description.underlay.as_ref();
+    let mut underlay = reported
+        .underlay
+        .clone()
+        .filter(|_| state.managers_support(FeatureLevel::V8))?;
+    underlay.mtu = underlay.mtu.or(known.and_then(|known| known.mtu));
+    underlay.bound();
+    Some(underlay)
 }
 
 async fn write(manager: &Manager, caller: &Identity, description: &NodeDescription, addr: &str) {
@@ -102,9 +116,12 @@ async fn write(manager: &Manager, caller: &Identity, description: &NodeDescripti
         changed.description = NodeDescription {
             conditions: std::mem::take(&mut changed.description.conditions),
             daemon_ports: daemon_ports(&state, known, description),
+            underlay: underlay(&state, known, description),
             ..description.clone()
         };
-        if changed.description.daemon_ports != known.description.daemon_ports {
+        if changed.description.daemon_ports != known.description.daemon_ports
+            || changed.description.underlay != known.description.underlay
+        {
             changed.mark_changed();
         }
         if known.description == changed.description && known.status.addr == addr && !confirms {

@@ -10,7 +10,7 @@ use crate::listener::Server;
 use crate::state_file::{Saved, blocking};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm::InitRequest;
-use shoal_node_core_cluster::allocator::networks;
+use shoal_node_core_cluster::allocator::{DEFAULT_POOL, networks, settings};
 use shoal_node_drivers_certs::{Credentials, Files, Issued, Request};
 use shoal_node_manager::authority::{self, Signed, rotation};
 use shoal_node_manager::autolock;
@@ -26,8 +26,6 @@ use shoal_raft_objects::{
 };
 use std::sync::Arc;
 
-/// Docker's, for networks that a user does not give a subnet.
-const ADDRESS_POOL: &str = "10.0.0.0/8";
 const SUBNET_SIZE: u32 = 24;
 const DATA_PATH_PORT: u32 = 4789;
 
@@ -224,6 +222,7 @@ impl NewCluster {
             &asked,
         )?;
         new.cluster.required_levels = original.required_levels;
+        new.cluster.first_uses.clone_from(&original.first_uses);
         new.cluster.trust_policy.clone_from(&original.trust_policy);
         Ok(new)
     }
@@ -254,6 +253,10 @@ impl NewCluster {
         if newer_setting(&cluster.spec).is_some() || !asked.spec.ca_config.signing_ca_cert.is_empty() {
             cluster.required_levels.managers = FeatureLevel::V1;
         }
+        if settings::encrypts_all(&cluster.spec) {
+            cluster.required_levels.nodes = FeatureLevel::V8;
+            cluster.first_uses = vec![(FeatureLevel::V8, "encrypting the whole cluster".into())];
+        }
         let request = Request::new().map_err(error::certificate)?;
         let node = NodeId::draw(&mut Ids);
         let certificate = authority::sign_locally(&cluster, &request.csr_pem, &node, Role::Manager)?;
@@ -269,7 +272,7 @@ impl NewCluster {
     }
 }
 
-/// The network of the routing mesh. It is routed on every node, so it avoids this host's networks, name servers and routes.
+/// The network of the routing mesh.
 fn ingress(new: &Proposal) -> std::result::Result<Network, networks::Error> {
     let mut state = State::default();
     state.apply(1, new);
@@ -284,18 +287,7 @@ fn ingress(new: &Proposal) -> std::result::Result<Network, networks::Error> {
         ipv6: true,
         ..Default::default()
     };
-    let mut avoid = address::own_networks();
-    let own = avoid.len();
-    let (servers, routes) = address::reached_networks();
-    avoid.extend(servers);
-    let with_servers = avoid.len();
-    avoid.extend(routes);
-    let id = NetworkId::draw(&mut Ids);
-    let avoiding = |count: usize| networks::network(&state, id.clone(), spec.clone(), &[], &avoid[..count]);
-    // A route that covers the whole pool, such as a VPN's, cannot be avoided.
-    avoiding(avoid.len())
-        .or_else(|_| avoiding(with_servers))
-        .or_else(|_| avoiding(own))
+    networks::network(&state, NetworkId::draw(&mut Ids), spec, &[])
 }
 
 fn pool(request: &InitRequest) -> Result<(Vec<String>, u32)> {
@@ -322,7 +314,7 @@ fn pool(request: &InitRequest) -> Result<(Vec<String>, u32)> {
         pool.push(net.to_string());
     }
     if pool.is_empty() {
-        pool.push(ADDRESS_POOL.to_owned());
+        pool.push(DEFAULT_POOL.to_owned());
     }
     Ok((pool, size))
 }

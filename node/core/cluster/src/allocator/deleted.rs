@@ -15,7 +15,7 @@ pub fn holder(state: &State, network: &Network) -> Option<String> {
         named || (network.spec.ingress && joins_ingress(&service.spec))
     });
     if let Some(service) = service {
-        return Some(format!("service {}", service.id));
+        return Some(format!("service {}", service.spec.name));
     }
     let mut tasks = state.tasks_of_network(&network.id);
     let task = tasks.find(|task| {

@@ -12,13 +12,21 @@ pub mod fixed;
 mod ipv6;
 pub mod networks;
 mod ports;
+pub mod renumber;
 mod services;
+pub mod settings;
+mod subnets;
 mod tasks;
+#[cfg(test)]
+mod tests;
+mod underlay;
 
 pub use addresses::{AddressUsage, Quarantine, address_usage, capacity};
 pub use deleted::{holder, is_occupied};
 pub use networks::{INGRESS, SubnetRequest};
 pub use ports::{DYNAMIC, Error, endpoint, ports_of};
+pub use subnets::DEFAULT_POOL;
+pub use underlay::{HostNetworks, Overlap};
 
 pub(crate) use acknowledgements::Acknowledgements;
 pub(crate) use addresses::Pools;

@@ -1,8 +1,10 @@
 //! A new network's identifier and subnets.
 
-use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use super::settings;
+use super::subnets::{self, CAPACITY_MAX, Size};
+use ipnet::{IpNet, Ipv6Net};
 use shoal_api_types::labels::IPAM_CAPACITY;
-use shoal_node_core_network::overlay::mtu;
+use shoal_node_core_network::ipam::overlaps;
 use shoal_raft_objects::{Network, NetworkId, NetworkSpec, Subnet};
 use shoal_raft_store::State;
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,14 +14,8 @@ pub const INGRESS: &str = "ingress";
 /// Far above Docker's, which start at 4096: two VXLAN interfaces of one host cannot have the same id on the same port.
 const VNI_FIRST: u32 = 0x10_1000;
 const VNI_MAX: u32 = (1 << 24) - 1;
-/// The largest ingress network: 16 bits of its addresses are in marks of connections.
-const INGRESS_PREFIX_LEN: u8 = 16;
 /// The addresses of a /29, less its own, its gateway and its broadcast address. Every network has at least these.
 pub const SMALLEST_CAPACITY: u64 = 5;
-/// The addresses of a /16. A deployer chooses the capacity, and must not take the whole pool with one network.
-const CAPACITY_MAX: u64 = 65_533;
-/// A network gets this many times the addresses that it needs, for updates and growth, if the pools have room.
-const HEADROOM: u64 = 3;
 
 /// A subnet as a user asks for it; empty members are the cluster's choice.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -38,20 +34,19 @@ pub enum Error {
     #[error("invalid pool request: Pool overlaps with other one on this address space")]
     Overlap,
     #[error(
-        "could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network"
+        "could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network: other networks and the nodes' own networks use all of it; remove unused networks, or give this one a subnet"
     )]
     Exhausted,
     #[error("no VXLAN network identifier is left")]
     NoVni,
 }
 
-/// The network with identifier and subnets. `avoid`: subnets that nodes use for themselves.
+/// The network with identifier, subnets, MTU and encryption, as the cluster and the reports of its nodes require.
 pub fn network(
     state: &State,
     id: NetworkId,
     mut spec: NetworkSpec,
     requests: &[SubnetRequest],
-    avoid: &[Ipv4Net],
 ) -> Result<Network, Error> {
     // Each node makes it for itself.
     if !spec.is_overlay() {
@@ -67,16 +62,17 @@ pub fn network(
         .flat_map(|n| &n.subnets)
         .filter_map(|s| s.subnet.parse().ok())
         .collect();
-    let (pools, size) = match state.cluster() {
-        Some(cluster) => (cluster.default_addr_pool.clone(), cluster.subnet_size),
-        None => (Vec::new(), 0),
-    };
     let vni = vni(state, &spec)?;
     let capacity = capacity(&spec)?;
     let (six, four): (Vec<&SubnetRequest>, Vec<&SubnetRequest>) =
         requests.iter().partition(|request| request.subnet.contains(':'));
     spec.ipv6 |= !six.is_empty();
-    mtu::subtract_headers(&mut spec);
+    settings::initialize(state, &mut spec);
+    let size = if spec.ingress {
+        Size::Ingress
+    } else {
+        Size::Addresses(capacity)
+    };
     let unnamed = SubnetRequest::default();
     let four = if four.is_empty() { vec![&unnamed] } else { four };
     let six = if six.is_empty() && spec.ipv6 {
@@ -91,7 +87,7 @@ pub fn network(
     }
     let mut own: Vec<IpNet> = Vec::new();
     let mut subnets = Vec::new();
-    let taken = |net: &IpNet, own: &[IpNet]| used.iter().chain(own).any(|other| overlaps(net, other));
+    let taken = |net: &IpNet, own: &[IpNet]| used.iter().chain(own).any(|other| overlaps(*net, *other));
     for (request, v6) in four
         .into_iter()
         .map(|w| (w, false))
@@ -99,18 +95,7 @@ pub fn network(
     {
         let net: IpNet = match (request.subnet.as_str(), v6) {
             ("", true) => local(state, vni).into(),
-            ("", false) => {
-                let theirs = used.iter().chain(&own).filter_map(|net| match net {
-                    IpNet::V4(net) => Some(*net),
-                    IpNet::V6(_) => None,
-                });
-                let blocked: Vec<Ipv4Net> = theirs.chain(avoid.iter().copied()).collect();
-                let picked = match spec.ingress {
-                    true => pick_ingress(&pools, size, &blocked),
-                    false => pick_for(capacity, &pools, size, &blocked),
-                };
-                picked.ok_or(Error::Exhausted)?.into()
-            }
+            ("", false) => subnets::choose(state, size, &own).ok_or(Error::Exhausted)?.into(),
             (text, _) => {
                 let net = parse_subnet(text)?;
                 if taken(&net, &own) {
@@ -158,66 +143,7 @@ fn capacity(spec: &NetworkSpec) -> Result<u64, Error> {
     })
 }
 
-/// A free subnet with `capacity` addresses, and at least of the default `size` if a pool is that large.
-fn pick_for(capacity: u64, pools: &[String], size: u32, blocked: &[Ipv4Net]) -> Option<Ipv4Net> {
-    let len = |count: u64| 32 - (count.min(CAPACITY_MAX) + 3).next_power_of_two().ilog2();
-    let needed = len(capacity);
-    let mut pools = pools.to_vec();
-    pools.retain(|pool| {
-        pool.parse::<Ipv4Net>()
-            .is_ok_and(|pool| u32::from(pool.prefix_len()) <= needed)
-    });
-    [len(capacity * HEADROOM), needed]
-        .into_iter()
-        .find_map(|len| pick(&pools, len.min(prefix_len(size).into()), blocked))
-}
-
-/// The first part of the pools that is free.
-fn pick(pools: &[String], size: u32, blocked: &[Ipv4Net]) -> Option<Ipv4Net> {
-    parsed(pools).find_map(|pool| free_parts(pool, prefix_len(size), blocked).next())
-}
-
-/// The parts of `pool` that overlap nothing in `blocked`. A large blocked subnet is skipped at once, not part by part.
-fn free_parts(pool: Ipv4Net, len: u8, blocked: &[Ipv4Net]) -> impl Iterator<Item = Ipv4Net> {
-    let mut next = Some(pool.network());
-    std::iter::from_fn(move || {
-        loop {
-            let part = Ipv4Net::new(next.filter(|at| pool.contains(at))?, len.max(pool.prefix_len())).ok()?;
-            let other = blocked
-                .iter()
-                .find(|other| overlaps(&part.into(), &(**other).into()));
-            let end = other.map_or(part.broadcast(), |other| other.broadcast().max(part.broadcast()));
-            next = u32::from(end).checked_add(1).map(Into::into);
-            if other.is_none() {
-                return Some(part);
-            }
-        }
-    })
-}
-
-/// The last free part of the pools, large enough for every task of the cluster that publishes a port: a sixteenth of a
-/// pool, or the 65,533 addresses that marks of connections tell apart. In the default pool that is 10.255.0.0/16, where
-/// Docker had this network while it was that large.
-fn pick_ingress(pools: &[String], size: u32, blocked: &[Ipv4Net]) -> Option<Ipv4Net> {
-    let size = prefix_len(size);
-    let parts = |pool: Ipv4Net| {
-        let len = (pool.prefix_len() + 4).min(size).max(INGRESS_PREFIX_LEN);
-        free_parts(pool, len, blocked).last()
-    };
-    parsed(pools).find_map(parts)
-}
-
-fn parsed(pools: &[String]) -> impl Iterator<Item = Ipv4Net> {
-    let pools = pools.iter().filter_map(|pool| pool.parse::<Ipv4Net>().ok());
-    pools.map(|pool| pool.trunc())
-}
-
-fn prefix_len(size: u32) -> u8 {
-    let size = u8::try_from(size).ok();
-    size.filter(|s| (1..=30).contains(s)).unwrap_or(24)
-}
-
-fn subnet(net: IpNet, request: &SubnetRequest) -> Result<Subnet, Error> {
+pub(super) fn subnet(net: IpNet, request: &SubnetRequest) -> Result<Subnet, Error> {
     let inside = |what: &str, text: &str| -> Result<IpAddr, Error> {
         let address: IpAddr = text
             .parse()
@@ -248,6 +174,7 @@ fn subnet(net: IpNet, request: &SubnetRequest) -> Result<Subnet, Error> {
         gateway: gateway.to_string(),
         ip_range: request.ip_range.clone(),
         reserved: request.reserved.clone(),
+        retired: false,
     })
 }
 
@@ -258,7 +185,7 @@ pub(super) fn first(net: IpNet) -> IpAddr {
     }
 }
 
-fn parse_subnet(text: &str) -> Result<IpNet, Error> {
+pub(super) fn parse_subnet(text: &str) -> Result<IpNet, Error> {
     let net: IpNet = text
         .parse()
         .map_err(|_| Error::Invalid(format!("invalid CIDR address: {text}")))?;
@@ -278,10 +205,6 @@ fn parse_subnet(text: &str) -> Result<IpNet, Error> {
         )));
     }
     Ok(net)
-}
-
-fn overlaps(a: &IpNet, b: &IpNet) -> bool {
-    a.contains(&b.network()) || b.contains(&a.network())
 }
 
 /// Behind the greatest in use: an identifier that was given up is not soon given again.
@@ -309,51 +232,4 @@ fn vni(state: &State, spec: &NetworkSpec) -> Result<u32, Error> {
         return Ok(next);
     }
     (VNI_FIRST..=VNI_MAX).find(|vni| !taken(*vni)).ok_or(Error::NoVni)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn picked(pools: &[&str], size: u32, used: &[&str]) -> Option<String> {
-        let pools: Vec<String> = pools.iter().map(|p| (*p).to_owned()).collect();
-        let used: Vec<Ipv4Net> = used.iter().map(|net| net.parse().unwrap()).collect();
-        pick_ingress(&pools, size, &used).map(|net| net.to_string())
-    }
-
-    #[test]
-    fn a_subnet_is_sized_for_its_capacity() {
-        let pick = |capacity, pool: &str| {
-            let used = ["10.0.0.0/24".parse().unwrap()];
-            pick_for(capacity, &[pool.into()], 24, &used).map(|net| net.to_string())
-        };
-        assert_eq!(pick(0, "10.0.0.0/8").unwrap(), "10.0.1.0/24");
-        assert_eq!(pick(84, "10.0.0.0/8").unwrap(), "10.0.1.0/24");
-        assert_eq!(pick(600, "10.0.0.0/8").unwrap(), "10.0.8.0/21");
-        assert_eq!(pick(600, "10.0.0.0/21").unwrap(), "10.0.4.0/22");
-        assert_eq!(pick(600, "10.1.0.0/23"), None);
-    }
-
-    #[test]
-    fn a_large_used_subnet_is_skipped_at_once() {
-        let pick = |used: &str| pick(&["0.0.0.0/0".into()], 29, &[used.parse().unwrap()]);
-        assert_eq!(pick("0.0.0.0/1").unwrap().to_string(), "128.0.0.0/29");
-        assert_eq!(pick("0.0.0.0/0"), None);
-    }
-
-    #[test]
-    fn the_ingress_network_is_the_last_free_part_and_a_large_one() {
-        let default = ["10.0.0.0/8"];
-        assert_eq!(picked(&default, 24, &[]).unwrap(), "10.255.0.0/16");
-        assert_eq!(picked(&default, 24, &["10.255.7.0/24"]).unwrap(), "10.254.0.0/16");
-        // Never more than a sixteenth of a small pool, nor less than other networks get.
-        assert_eq!(picked(&["10.20.0.0/16"], 24, &[]).unwrap(), "10.20.240.0/20");
-        assert_eq!(picked(&["10.20.0.0/22"], 24, &[]).unwrap(), "10.20.3.0/24");
-        assert_eq!(picked(&["10.20.0.0/24"], 24, &[]).unwrap(), "10.20.0.0/24");
-        // Nor more than marks tell apart.
-        assert_eq!(picked(&default, 12, &[]).unwrap(), "10.255.0.0/16");
-        let full = ["10.20.0.0/24", "10.30.0.0/16"];
-        assert_eq!(picked(&full, 24, &["10.20.0.0/24"]).unwrap(), "10.30.240.0/20");
-        assert_eq!(picked(&["10.20.0.0/24"], 24, &["10.20.0.0/24"]), None);
-    }
 }

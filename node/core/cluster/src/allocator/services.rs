@@ -1,7 +1,7 @@
 //! What services and nodes hold: ports, virtual addresses, attachments on the ingress network.
 
 use super::addresses::Pools;
-use super::ports;
+use super::{ports, renumber};
 use crate::draft::Draft;
 use shoal_raft_objects::network::PREDEFINED;
 use shoal_raft_objects::node::Membership;
@@ -97,10 +97,18 @@ fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint
         Ok(mut networks) => {
             // The proxies connect to tasks, not to a virtual address.
             networks.retain(|(network, _)| !network.spec.ingress || wanted.has_ingress());
-            let has = |id: &NetworkId| networks.iter().any(|(n, _)| n.id == *id);
-            endpoint.virtual_ips.retain(|vip| has(&vip.network));
+            let has = |vip: &VirtualIp| {
+                networks
+                    .iter()
+                    .any(|(n, _)| n.id == vip.network && renumber::is_valid(n, vip.address))
+            };
+            endpoint.virtual_ips.retain(has);
             for (network, _) in &networks {
-                if endpoint.virtual_ips.iter().any(|vip| vip.network == network.id) {
+                if endpoint
+                    .virtual_ips
+                    .iter()
+                    .any(|vip| vip.network == network.id && renumber::is_current(network, vip.address))
+                {
                     continue;
                 }
                 match pools.take(network, service.id.as_str()) {
@@ -125,9 +133,10 @@ pub(crate) fn nodes(draft: &mut Draft<'_>, pools: &mut Pools<'_>, waiting: &mut 
         return;
     }
     let ingress = ingress(draft.state()).cloned();
-    let wanted = ingress.as_ref().map(|n| &n.id);
-    let fits = |node: &Node| match wanted {
-        Some(id) => node.attachments.len() == 1 && node.attachments[0].network == *id,
+    let fits = |node: &Node| match &ingress {
+        Some(network) => {
+            matches!(&node.attachments[..], [own] if own.network == network.id && renumber::is_current(network, own.address))
+        }
         None => node.attachments.is_empty(),
     };
     let accepted = |node: &&Arc<Node>| node.membership == Membership::Accepted && !fits(node);

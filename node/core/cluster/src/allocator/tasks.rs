@@ -211,7 +211,7 @@ mod tests {
             ..SubnetRequest::default()
         };
         writes.push(Write::Create(
-            networks::network(&leader.0, "net".into(), spec, &[subnet], &[])
+            networks::network(&leader.0, "net".into(), spec, &[subnet])
                 .unwrap()
                 .into(),
         ));
@@ -270,7 +270,7 @@ mod tests {
             ip_range: "10.0.0.2/32".into(),
             ..SubnetRequest::default()
         };
-        let network = networks::network(&leader.0, "net".into(), spec, &[subnet], &[]).unwrap();
+        let network = networks::network(&leader.0, "net".into(), spec, &[subnet]).unwrap();
         let spec = json!({
             "Name": "s", "Mode": {"Replicated": {"Replicas": 1}}, "EndpointSpec": {"Mode": "dnsrr"},
             "TaskTemplate": {"ContainerSpec": {"Image": "web"}, "Networks": [{"Target": "net"}]},

@@ -190,3 +190,22 @@ fn exposed_ports_leave_the_task_template_alone() {
         "services.a.expose[0]",
     );
 }
+
+#[test]
+fn a_deploy_keeps_a_later_subnet_and_encryption() {
+    let (mut cluster, encrypted) = (with_network(), "driver_opts: {encrypted: ''}");
+    let original = "ipam: {config: [{subnet: 10.0.0.0/24}]}";
+    refused(
+        &cluster,
+        encrypted,
+        &many(1),
+        "shoal network update p_n --encrypt",
+    );
+    refused(&cluster, original, &many(1), "ipam differs");
+    for (key, value) in [("encrypted", "cluster"), ("original-subnet", "10.0.0.0/24")] {
+        cluster.networks[0].options.insert(key, value.to_owned());
+    }
+    for network in ["", encrypted, original] {
+        assert_eq!(text(&planned(&cluster, network, &many(1)).1.refusals), "");
+    }
+}

@@ -89,11 +89,14 @@ impl Entries {
                 self.neighbours
                     .extend(both.map(|address| ((segment.id.clone(), address), attachment.mac)));
             }
-            let ingress = frame.ingress.as_ref().filter(|i| i.network == segment.id);
-            if ingress.is_none() {
+            let Some(ingress) = frame.ingress.as_ref().filter(|i| i.network == segment.id) else {
                 continue;
-            }
+            };
             if task.node == *me {
+                if segment.retired.is_some() && !ingress.address.contains(&attachment.address) {
+                    self.routes
+                        .insert(attachment.address.into(), attachment.address.into());
+                }
                 let both = segment.both(attachment.address);
                 self.near.extend(both.map(|address| (address, attachment.mac)));
             } else if let Some(gateway) = gateway(frame, known, &task.node) {
@@ -250,10 +253,12 @@ impl Entries {
             let six = six.map(|(address, _)| IpAddr::V6(address));
             std::iter::once(IpAddr::V4(four)).chain(six).collect()
         };
-        let vips = service
+        // While a subnet is replaced, a service has two addresses on the network. Its name resolves to the later one.
+        let vips: BTreeMap<_, _> = service
             .iter()
-            .flat_map(|s| s.virtual_ips.iter().map(move |vip| (s, vip)));
-        for (service, vip) in vips {
+            .flat_map(|s| s.virtual_ips.iter().map(move |vip| (&vip.network, (s, vip))))
+            .collect();
+        for (service, vip) in vips.into_values() {
             let network = known.network(&vip.network);
             let addresses = both(vip.address, network.and_then(|n| n.six(vip.address)));
             add(&vip.network, &service.name, &addresses);

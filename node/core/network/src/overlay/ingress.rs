@@ -25,7 +25,7 @@ pub struct Ingress {
     pub address: Ipv4Net,
     pub address6: Option<Ipv6Net>,
     pub peers: BTreeMap<Ipv4Addr, Peer>,
-    /// Tasks on other nodes, each by the node's address.
+    /// Tasks on other nodes, each by the node's address. A task here that is outside this node's subnet maps to itself.
     pub routes: BTreeMap<IpAddr, IpAddr>,
     /// Who is where on this node's own bridge, so that nobody has to ask, and nobody is remembered wrongly.
     pub neighbours: BTreeMap<IpAddr, [u8; 6]>,

@@ -9,19 +9,21 @@
 //! (`drivers/network::overlay::bypass`).
 //!
 //! Nothing is learned from traffic: every MAC address of another node's task stands in the forwarding table, every
-//! IP address is answered by the VXLAN interface itself. The host has no address on an overlay, so an overlay may have
-//! addresses that the host uses; the ingress network alone is routed.
+//! IP address is answered by the VXLAN interface itself. The host has no address on an overlay and answers no ARP
+//! there; the ingress network alone is routed.
 //!
 //! Pure. `node/drivers/network` applies the plan to the kernel; `node/host/networks` calls both.
 
 mod balance;
 mod entries;
+mod findings;
 mod ingress;
 mod known;
 mod layout;
 mod monitor;
 pub mod mtu;
 mod names;
+pub mod path_mtu;
 mod paths;
 mod plan;
 mod preference;
@@ -29,6 +31,7 @@ mod probes;
 mod tunnel;
 
 pub use balance::{Balance, Target, Vip};
+pub use findings::Findings;
 pub use ingress::{Ingress, Peer};
 pub use known::NetworkEntries;
 pub use layout::{Changes, Layout, NetworkUpdate};

@@ -1,7 +1,8 @@
 //! The MTU of an overlay network.
 //!
-//! Users give the MTU between nodes, as in Docker. Nodes of every release read the stored option as the containers' MTU. So the
-//! headers are subtracted once, when the network is created: all nodes agree, and existing networks keep their MTU.
+//! It is the lower of two values. The *ceiling* is fixed at creation: users give the MTU between nodes, as in Docker, and nodes of
+//! every release read the stored option as the containers' MTU, so the headers are subtracted once. The other value follows the
+//! paths between the nodes. The leader keeps it in an option that earlier releases ignore.
 
 use super::VXLAN_BYTES;
 use crate::bridgeopts::MTU;
@@ -18,21 +19,71 @@ pub(super) const TUNNEL: u32 = UNDERLAY - WIREGUARD_BYTES;
 const IPV6_MIN: u32 = 1280;
 /// The stored option that keeps the user's value.
 const REQUESTED: &str = "underlay-mtu";
+/// The stored option with the smallest MTU between nodes, if that limits the network.
+const MEASURED: &str = "path-mtu";
+/// Leaves containers the 576 bytes that IPv4 needs, also with encryption.
+pub(super) const PATH_MIN: u32 = 700;
 
-fn option(spec: &NetworkSpec) -> Option<u32> {
-    spec.driver_options.get(MTU)?.parse().ok()
+/// The sizes of a network's packets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mtu {
+    /// The value without regard to the paths, as earlier releases compute it.
+    pub ceiling: u32,
+    /// The MTU of its interfaces.
+    pub link: u32,
+    /// Less than `link` only where IPv6 forbids a smaller interface. IPv6 packets are then fragmented between nodes.
+    pub ipv4: u32,
+}
+
+impl Mtu {
+    pub fn of(spec: &NetworkSpec) -> Self {
+        let ceiling = ceiling(spec);
+        let paths = [REQUESTED, MEASURED]
+            .into_iter()
+            .filter_map(|key| option(spec, key));
+        let ipv4 = paths.map(|path| payload(spec, path)).fold(ceiling, u32::min);
+        let link = ipv4.max(minimum(spec)).min(ceiling);
+        Self { ceiling, link, ipv4 }
+    }
+
+    /// The MTU that IPv4 routes need, or 0 if that of the interface is right.
+    pub fn of_routes(self) -> u32 {
+        if self.ipv4 < self.link { self.ipv4 } else { 0 }
+    }
+}
+
+/// Limits the network to a path that carries packets of `path` bytes.
+pub fn fit_path(spec: &mut NetworkSpec, path: u32) {
+    let path = path.max(PATH_MIN);
+    spec.driver_options.remove(MEASURED);
+    if payload(spec, path) < Mtu::of(spec).ipv4 {
+        spec.driver_options.insert(MEASURED.into(), path.to_string());
+    }
+}
+
+fn option(spec: &NetworkSpec, key: &str) -> Option<u32> {
+    spec.driver_options.get(key)?.parse().ok()
+}
+
+/// The largest packet of a container that fits into `underlay` bytes.
+fn payload(spec: &NetworkSpec, underlay: u32) -> u32 {
+    let packet = match spec.encrypted() {
+        true => underlay.saturating_sub(WIREGUARD_BYTES) / WIREGUARD_BLOCK * WIREGUARD_BLOCK,
+        false => underlay,
+    };
+    packet.saturating_sub(VXLAN_BYTES)
+}
+
+fn minimum(spec: &NetworkSpec) -> u32 {
+    if spec.ipv6 { IPV6_MIN } else { 0 }
 }
 
 /// Converts the options of a new overlay network to their stored form.
 pub fn subtract_headers(spec: &mut NetworkSpec) {
     spec.driver_options.remove(REQUESTED);
-    let Some(underlay) = option(spec) else { return };
-    let packet = match spec.encrypted() {
-        true => underlay.saturating_sub(WIREGUARD_BYTES) / WIREGUARD_BLOCK * WIREGUARD_BLOCK,
-        false => underlay,
-    };
-    let least = if spec.ipv6 { IPV6_MIN } else { 0 };
-    let mtu = packet.saturating_sub(VXLAN_BYTES).max(least);
+    spec.driver_options.remove(MEASURED);
+    let Some(underlay) = option(spec, MTU) else { return };
+    let mtu = payload(spec, underlay).max(minimum(spec));
     if let Some(requested) = spec.driver_options.insert(MTU.into(), mtu.to_string()) {
         spec.driver_options.insert(REQUESTED.into(), requested);
     }
@@ -41,6 +92,7 @@ pub fn subtract_headers(spec: &mut NetworkSpec) {
 /// Returns a stored network's options as the user gave them.
 pub fn requested_options(spec: &NetworkSpec) -> BTreeMap<String, String> {
     let mut options = spec.driver_options.clone();
+    options.retain(|key, _| key != MEASURED || !spec.is_overlay());
     if spec.is_overlay()
         && let Some(requested) = options.remove(REQUESTED)
     {
@@ -49,9 +101,8 @@ pub fn requested_options(spec: &NetworkSpec) -> BTreeMap<String, String> {
     options
 }
 
-/// Returns the MTU of containers on a stored network.
-pub(super) fn of_containers(spec: &NetworkSpec) -> u32 {
-    let mtu = option(spec).unwrap_or(UNDERLAY - VXLAN_BYTES);
+fn ceiling(spec: &NetworkSpec) -> u32 {
+    let mtu = option(spec, MTU).unwrap_or(UNDERLAY - VXLAN_BYTES);
     match spec.encrypted() {
         // The kernel limits a VXLAN interface by the one that it is bound to.
         true => mtu.min(TUNNEL - VXLAN_BYTES),
@@ -62,6 +113,36 @@ pub(super) fn of_containers(spec: &NetworkSpec) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_mtu_follows_the_path_up_to_its_ceiling() {
+        for (path, option, ipv6, expected) in [
+            (1450, ("a", ""), false, (1400, 0)),
+            (9001, ("a", ""), false, (1450, 0)),
+            (9001, (MTU, "9000"), false, (8950, 0)),
+            (1450, (MTU, "1500"), false, (1400, 0)),
+            (1450, (MTU, "1300"), false, (1250, 0)),
+            (1420, ("encrypted", ""), true, (1310, 0)),
+            (1280, ("a", ""), true, (1280, 1230)),
+            (1280, ("encrypted", ""), true, (1280, 1166)),
+            (0, ("encrypted", ""), false, (590, 0)),
+        ] {
+            let options = BTreeMap::from([(option.0.to_owned(), option.1.to_owned())]);
+            let mut spec = NetworkSpec {
+                driver: "overlay".into(),
+                driver_options: options.clone(),
+                ipv6,
+                ..NetworkSpec::default()
+            };
+            subtract_headers(&mut spec);
+            let before = Mtu::of(&spec);
+            fit_path(&mut spec, 1000);
+            fit_path(&mut spec, path);
+            let mtu = Mtu::of(&spec);
+            assert_eq!((mtu.link, mtu.of_routes()), expected, "{path} {option:?}");
+            assert_eq!((mtu.ceiling, requested_options(&spec)), (before.ceiling, options));
+        }
+    }
 
     #[test]
     fn headers_are_subtracted_for_new_networks_only() {
@@ -84,9 +165,9 @@ mod tests {
                 ipv6,
                 ..NetworkSpec::default()
             };
-            assert_eq!(of_containers(&spec), existing, "{options:?}");
+            assert_eq!(Mtu::of(&spec).link, existing, "{options:?}");
             subtract_headers(&mut spec);
-            assert_eq!(of_containers(&spec), new, "{options:?}");
+            assert_eq!(Mtu::of(&spec).link, new, "{options:?}");
             assert_eq!(requested_options(&spec), options);
         }
     }

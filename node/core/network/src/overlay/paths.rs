@@ -168,6 +168,17 @@ impl Paths {
         })
     }
 
+    /// Lists the beacons of the nodes that share a network with this one.
+    pub fn beacons(&self) -> BTreeMap<NodeId, Station> {
+        let beacon = |(path, remote): (&Path, &Remote)| {
+            Some((
+                path.node.clone(),
+                (beacon_mac(&path.node), remote.addr.parse().ok()?),
+            ))
+        };
+        self.remotes.iter().filter_map(beacon).collect()
+    }
+
     /// Returns the packets that test whether a path carries traffic.
     pub fn path_probe(&self, path: &Path) -> HostProbe {
         let Some(remote) = self.remotes.get(path) else {

@@ -3,8 +3,9 @@
 use super::balance::Balance;
 use super::ingress::{self, Ingress};
 use super::known::Known;
+use super::link_names;
+use super::mtu::Mtu;
 use super::tunnel::{self, Tunnel, read_key, tunnel_name};
-use super::{link_names, mtu};
 use ipnet::{Ipv4Net, Ipv6Net};
 use shoal_raft_objects::network::{mac_of, six};
 use shoal_raft_objects::{Attachment, Network, NodeId};
@@ -20,7 +21,7 @@ pub struct Segment {
     pub bridge: String,
     pub vxlan: String,
     pub vni: u32,
-    pub mtu: u32,
+    pub mtu: Mtu,
     /// Of the bridge.
     pub mac: [u8; 6],
     /// This node's address for the others, and the UDP port that all nodes use.
@@ -30,6 +31,8 @@ pub struct Segment {
     pub tunnel: Option<String>,
     pub subnet: Ipv4Net,
     pub gateway: Ipv4Addr,
+    /// The previous subnet and its gateway, while tasks still have addresses there.
+    pub retired: Option<(Ipv4Net, Ipv4Addr)>,
     /// The IPv6 subnet and its gateway, where the network has one.
     pub six: Option<(Ipv6Net, Ipv6Addr)>,
     pub internal: bool,
@@ -187,12 +190,15 @@ fn segment(sid: &str, me: &NodeId, network: &Network, known: Known<'_>) -> Resul
         bridge,
         vxlan,
         vni,
-        mtu: mtu::of_containers(&network.spec),
+        mtu: Mtu::of(&network.spec),
         local,
         port: own.port,
         tunnel: sealed.then(|| tunnel_name(sid)),
         subnet,
         gateway,
+        retired: ranges
+            .find(|s| s.retired)
+            .and_then(|s| s.subnet.parse().ok().zip(s.gateway.parse().ok())),
         six: network.subnets.iter().find_map(|s| {
             let subnet: Ipv6Net = s.subnet.parse().ok()?;
             Some((subnet, s.gateway.parse().ok()?))

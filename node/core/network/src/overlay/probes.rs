@@ -5,9 +5,11 @@
 //! networks a node has no address, and the probe is a ping from a container here to a container there.
 
 use super::known::Known;
+use super::paths::Path;
 use super::plan::{OverlayPlan, Segment};
 use super::tunnel;
 use shoal_raft_objects::NodeId;
+use shoal_raft_objects::network::ENCRYPTED_PATH_BLOCKED;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
@@ -25,8 +27,9 @@ pub struct Probe {
     pub mtu: u32,
     pub source: Station,
     pub targets: Vec<Station>,
+    pub path: Path,
     /// The other node and the network, for the report.
-    pub path: String,
+    pub name: String,
     /// The UDP port that carries the network between nodes.
     pub port: u16,
 }
@@ -40,16 +43,24 @@ pub enum Outcome {
 }
 
 impl Probe {
-    /// Describes a failed probe for the user.
-    pub fn finding(&self, outcome: Outcome) -> Option<String> {
-        let Probe { path, port, mtu, .. } = self;
+    /// Describes a failed probe for the user. `path_works`: other packets pass on the same port, so no firewall blocks it.
+    pub fn finding(&self, outcome: Outcome, path_works: bool) -> Option<String> {
+        let Probe { name, port, mtu, .. } = self;
+        let purpose = if self.path.encrypted {
+            ENCRYPTED_PATH_BLOCKED
+        } else {
+            "for overlay traffic"
+        };
         match outcome {
             Outcome::Reachable => None,
+            Outcome::NoReply if path_works => Some(format!(
+                "no reply from {name}, although {port}/udp is open: that node does not forward the network's packets, or its containers ignore pings"
+            )),
             Outcome::NoReply => Some(format!(
-                "no reply from {path}: check that firewalls let {port}/udp pass in both directions and that no NAT is between the nodes"
+                "no reply from {name}: check that firewalls let {port}/udp pass in both directions {purpose}, and that no NAT between the nodes changes ports"
             )),
             Outcome::SmallOnly => Some(format!(
-                "packets of {mtu} bytes get no reply from {path}, small ones do: create the network with a lower com.docker.network.driver.mtu"
+                "packets of {mtu} bytes get no reply from {name}, small ones do: if this lasts, upgrade all nodes, or lower the MTU of that node's interface"
             )),
         }
     }
@@ -70,13 +81,17 @@ pub(super) fn plan(me: &NodeId, plan: &OverlayPlan, known: Known<'_>) -> Vec<Pro
             continue;
         };
         probes.extend(stations.into_iter().filter_map(|(node, targets)| {
-            let peer = known.peer(node)?;
+            let peer = known.peer(node).filter(|peer| !peer.lost)?;
             Some(Probe {
                 link: segment.vxlan.clone(),
-                mtu: segment.mtu,
+                mtu: segment.mtu.ipv4,
                 source,
                 targets,
-                path: format!(
+                path: Path {
+                    node: node.clone(),
+                    encrypted: segment.tunnel.is_some(),
+                },
+                name: format!(
                     "node {} ({node}) at {} on network {}",
                     peer.name, peer.addr, segment.name
                 ),

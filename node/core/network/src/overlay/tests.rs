@@ -132,7 +132,10 @@ fn every_place_on_another_node_is_known_and_none_of_ones_own() {
         (mesh.bridge.as_str(), mesh.vxlan.as_str()),
         ("obabcdef1001", "ovabcdef1001")
     );
-    assert_eq!((mesh.local, mesh.port, mesh.mtu), (four("192.0.2.1"), 4789, 1450));
+    assert_eq!(
+        (mesh.local, mesh.port, mesh.mtu.link),
+        (four("192.0.2.1"), 4789, 1450)
+    );
     let known: Vec<_> = mesh.neighbours.keys().copied().collect();
     assert_eq!(
         known,
@@ -266,7 +269,7 @@ fn an_encrypted_network_is_never_planned_plain() {
     let whole = self::plan("abcdef01", &NodeId::from("n1"), &network_entries);
     let mesh = &whole.segments["mesh"];
     assert_eq!(mesh.tunnel.as_deref(), Some("owabcdef"));
-    assert_eq!(mesh.mtu, 1390);
+    assert_eq!(mesh.mtu.link, 1390);
     assert_eq!(whole.segments["ing"].tunnel, None);
     let tunnel = whole.tunnel.unwrap();
     assert_eq!((tunnel.port, tunnel.vxlan_port, tunnel.mtu), (4790, 4789, 1440));

@@ -82,6 +82,37 @@ impl Expressions {
             })
     }
 
+    /// Lowers the segment size in a TCP SYN to what the routes of both directions carry. The kernel never raises it.
+    pub fn clamp_segment_size(self) -> Self {
+        const TCP_FLAGS: u32 = 13;
+        const SYN: u8 = 2;
+        const ROUTE_MSS: u32 = 3;
+        const HOST_TO_NETWORK: u32 = 1;
+        const TCP_OPTION: u32 = 1;
+        const MSS: u8 = 2;
+        self.protocol(libc::IPPROTO_TCP as u8)
+            .payload(BASE_TRANSPORT, TCP_FLAGS, 1, REGISTER)
+            .mask(&[SYN])
+            .compare(NOT_EQUAL, &[0])
+            .add("rt", |data| {
+                data.put_u32_be(1, REGISTER).put_u32_be(2, ROUTE_MSS);
+            })
+            .add("byteorder", |data| {
+                data.put_u32_be(1, REGISTER)
+                    .put_u32_be(2, REGISTER)
+                    .put_u32_be(3, HOST_TO_NETWORK)
+                    .put_u32_be(4, 2)
+                    .put_u32_be(5, 2);
+            })
+            .add("exthdr", |data| {
+                data.put_u8(2, MSS)
+                    .put_u32_be(3, 2)
+                    .put_u32_be(4, 2)
+                    .put_u32_be(6, TCP_OPTION)
+                    .put_u32_be(7, REGISTER);
+            })
+    }
+
     pub fn masquerade(self) -> Self {
         self.add("masq", |_| {})
     }

@@ -10,6 +10,7 @@ mod other_engines;
 mod reattach;
 mod sub;
 mod traffic;
+mod underlay;
 pub(crate) mod used;
 mod veth;
 mod watch;
@@ -19,6 +20,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use shoal_node_core_network::netplan;
+use shoal_node_core_network::underlay::is_default_route;
 
 use crate::error::{Error, Result};
 use crate::netlink::{Family, Message, Request, Socket};
@@ -31,6 +33,7 @@ pub use other_engines::dockerd_runs;
 pub use reattach::BridgePort;
 pub use sub::{Sub, SubKind};
 pub use traffic::Traffic;
+pub use underlay::host_interfaces;
 pub use veth::Veth;
 pub use watch::LinkWatch;
 
@@ -136,7 +139,7 @@ impl Links {
             let all = [used::addresses(&mut host)?, used::routes(&mut host)?].concat();
             nets.extend(all.into_iter().map(|(_, net)| net.trunc()));
         }
-        nets.retain(|net| net.prefix_len() > 0);
+        nets.retain(|net| !is_default_route(net));
         nets.sort();
         nets.dedup();
         Ok(nets)

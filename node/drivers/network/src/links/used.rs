@@ -44,6 +44,10 @@ fn all_addresses(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
 
 /// Every route of the main table with the index of its interface.
 pub(super) fn routes(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
+    routes_in(socket, |table| table == libc::RT_TABLE_MAIN)
+}
+
+pub(super) fn routes_in(socket: &mut Socket, is_wanted: fn(u8) -> bool) -> Result<Vec<(u32, IpNet)>> {
     let build = |request: &mut Request| {
         request.begin(libc::RTM_GETROUTE, 0, &[0; ROUTE_HEAD_BYTES]);
     };
@@ -51,8 +55,7 @@ pub(super) fn routes(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
     let parse = |message: &Message| {
         let attributes = message.attributes(ROUTE_HEAD_BYTES);
         let (family, length) = (*message.body.first()?, *message.body.get(1)?);
-        // The kernel's own are what follows from an address.
-        if *message.body.get(4)? != libc::RT_TABLE_MAIN {
+        if !is_wanted(*message.body.get(4)?) {
             return None;
         }
         let target = match attributes.get(libc::RTA_DST) {

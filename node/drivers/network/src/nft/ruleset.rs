@@ -5,6 +5,7 @@
 //!                        from elsewhere for a container's own address is dropped, whatever is published
 //!   prerouting  dstnat ┐ for the host itself and in a map of published ports: to the container
 //!   output      dstnat ┘
+//!   forward     mangle   to and from containers: TCP's segment size is lowered to the routes' MTU
 //!   forward     filter   to a bridge: answers, published ports, own bridge; all else is dropped. from a bridge: out.
 //!                        between the host's other interfaces: nothing, where forwarding was switched on for containers
 //!   postrouting srcnat   from a subnet to elsewhere: the host's address. To a published port of the own bridge, or from
@@ -34,6 +35,7 @@ pub(super) const HOOK_POSTROUTING: u32 = 4;
 const GUARD: &str = "guard";
 const ARRIVE: &str = "arrive";
 const LOCAL: &str = "local";
+const CLAMP: &str = "clamp";
 const FORWARD: &str = "forward";
 const LEAVE: &str = "leave";
 
@@ -55,6 +57,12 @@ pub(super) const CHAINS: &[Chain] = &[
         kind: "nat",
         hook: HOOK_OUTPUT,
         priority: -100,
+    },
+    Chain {
+        name: CLAMP,
+        kind: "filter",
+        hook: HOOK_FORWARD,
+        priority: -150,
     },
     Chain {
         name: FORWARD,
@@ -101,9 +109,17 @@ pub(super) fn rules(wanted: &Rules) -> Vec<Rule> {
     all
 }
 
-/// The rules that look up published ports. They never change.
+/// The rules that look up published ports and clamp segment sizes. They never change.
 pub(super) fn published() -> Vec<Rule> {
     let mut list = List::default();
+    // A bridge's MTU may exceed the uplink's, and many networks drop the ICMP errors that would report it. Recent kernels let no
+    // user namespace rewrite packets.
+    if !shoal_node_os::userns::is_inside() {
+        let from = Expressions::new().arrives_by_group(CONTAINERS_GROUP);
+        list.add(CLAMP, "MSS from containers".into(), from.clamp_segment_size());
+        let to = Expressions::new().leaves_by_group(CONTAINERS_GROUP);
+        list.add(CLAMP, "MSS to containers".into(), to.clamp_segment_size());
+    }
     for chain in [ARRIVE, LOCAL] {
         if chain == ARRIVE {
             // A neighbour that has a route to our loopback is not this host.

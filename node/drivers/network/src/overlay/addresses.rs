@@ -21,6 +21,8 @@ impl Walk<'_> {
         let v4 = [
             // A client's address comes in over it though the way to the client is another.
             ("ipv4", "rp_filter", "2"),
+            // The host answers ARP only for its address on this network.
+            ("ipv4", "arp_ignore", "1"),
             ("ipv4", "forwarding", "1"),
             ("ipv4", "route_localnet", "1"),
         ];

@@ -4,7 +4,7 @@
 //! shared with the overlays. The kernel answers ARP requests there, and deletes the interface with the last descriptor.
 //! The interface learns where a request came from, so it answers nodes that the daemon has never heard of.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType};
@@ -137,6 +137,15 @@ impl Beacon {
     }
 }
 
+/// Opens a socket for requests.
+pub(super) fn sender(own: &BeaconPlan) -> Result<UdpSocket> {
+    // Behind NAT, the node's address is not the host's.
+    UdpSocket::bind((own.local, 0))
+        .or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))
+        .and_then(|socket| socket.set_nonblocking(true).map(|()| socket))
+        .map_err(|e| Error::io("open a UDP socket for probes", e))
+}
+
 /// Builds the UDP payload of a request from one beacon to another. It has no sender IP address, so the reply needs no route.
 pub(super) fn request(source: [u8; 6], target: [u8; 6]) -> Vec<u8> {
     let parts: [&[u8]; 9] = [
@@ -153,8 +162,8 @@ pub(super) fn request(source: [u8; 6], target: [u8; 6]) -> Vec<u8> {
     parts.concat()
 }
 
-/// Returns the MAC addresses of the beacons whose replies are waiting.
-pub(super) fn replies(socket: &OwnedFd) -> impl Iterator<Item = [u8; 6]> {
+/// Returns the sender and the receiver of each reply that is waiting.
+pub(super) fn replies(socket: &OwnedFd) -> impl Iterator<Item = ([u8; 6], [u8; 6])> {
     /// More than the socket's buffer holds. A flood must not keep the caller from its deadline.
     const FRAMES_MAX: usize = 1024;
     let frames = std::iter::from_fn(move || {
@@ -164,7 +173,7 @@ pub(super) fn replies(socket: &OwnedFd) -> impl Iterator<Item = [u8; 6]> {
     });
     frames
         .take(FRAMES_MAX)
-        .filter_map(|[.., operation, a, b, c, d, e, f]| {
-            (operation == ARP_REPLY).then_some([a, b, c, d, e, f])
+        .filter_map(|frame @ [.., operation, a, b, c, d, e, f]| {
+            (operation == ARP_REPLY).then_some(([a, b, c, d, e, f], *frame.first_chunk()?))
         })
 }

@@ -1,6 +1,5 @@
 //! Tests whether other nodes reply on the data path: from their beacons, or else to pings.
 
-use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
 
@@ -9,7 +8,7 @@ use shoal_node_core_network::overlay::{BeaconPlan, HostProbe, Outcome};
 
 use super::beacon::{self, Beacon};
 use super::probe::Pinger;
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// With 20 % loss in each direction, all attempts fail once in 165 rounds.
 const ATTEMPTS: u32 = 5;
@@ -74,11 +73,7 @@ impl Round<'_> {
         let Some((_, own)) = &self.beacon else {
             return Ok(());
         };
-        // Behind NAT, the node's address is not the host's.
-        let socket = UdpSocket::bind((own.local, 0))
-            .or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))
-            .and_then(|socket| socket.set_nonblocking(true).map(|()| socket))
-            .map_err(|e| Error::io("open a UDP socket for probes", e))?;
+        let socket = beacon::sender(own)?;
         for (mac, address) in hosts.iter().filter_map(|index| self.probes[*index].beacon) {
             // A failed send is a probe without a reply.
             let _ = socket.send_to(&beacon::request(own.mac, mac), (address, own.port));
@@ -106,7 +101,7 @@ impl Round<'_> {
             pinger.receive(&mut self.outcomes);
         }
         let Some((socket, _)) = &self.beacon else { return };
-        for sender in beacon::replies(socket) {
+        for (sender, _) in beacon::replies(socket) {
             let is_sender = |probe: &HostProbe| probe.beacon.is_some_and(|(mac, _)| mac == sender);
             if let Some(index) = self.probes.iter().position(is_sender) {
                 self.outcomes[index] = Outcome::Reachable;

@@ -126,10 +126,12 @@ fn strands_flows(tables: &Tables, vip: &Vip, targets: Option<&BTreeSet<Target>>)
 
 /// What is answered from `address` leaves over `gateway`, which is on the same link, whatever the container's own default route
 /// is; so does what leaves from these ports of SCTP and has no way of its own. Nothing changes where it is so already.
+/// An `mtu` of 0 is that of the interface.
 pub fn answer_over(
     netns: &Netns,
     address: IpAddr,
     gateway: IpAddr,
+    mtu: u32,
     associations: &BTreeSet<u16>,
 ) -> Result<()> {
     let mut request = Request::new();
@@ -142,6 +144,7 @@ pub fn answer_over(
     let replace = libc::NLM_F_CREATE as u16 | libc::NLM_F_REPLACE as u16;
     request.begin(libc::RTM_NEWROUTE, replace, &head);
     request.put(libc::RTA_GATEWAY, &octets(gateway));
+    super::interface::put_route_mtu(&mut request, mtu);
     netns.socket().lock().exchange(&mut request, |_| {
         format!("route replies from {address} via {gateway}")
     })?;

@@ -17,12 +17,14 @@ pub(super) const VXLAN_LEARNING: u16 = 7;
 const VXLAN_PROXY: u16 = 11;
 pub(super) const VXLAN_PORT: u16 = 15;
 pub(super) const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
+const NO_ARP: u32 = libc::IFF_NOARP as u32;
 const FILTER_SKIP_STATS: u32 = 8;
 
 pub(super) struct Shown {
     pub index: u32,
     pub up: bool,
     pub mtu: u32,
+    flags: u32,
     master: u32,
     address: Vec<u8>,
     pub kind: String,
@@ -96,7 +98,11 @@ impl Walk<'_> {
         let mut known = Known::new();
         known.extend(by.map(|index| (tunnel, index)));
         for segment in plan.segments.values() {
-            let Some(bridge) = self.bridge(segment, there.get(&segment.bridge)) else {
+            // Without this flag the host would answer for its own addresses, which a task may have too. Unlike `arp_ignore`, no
+            // reload of sysctls resets it.
+            let is_routed = plan.ingress.as_ref().is_some_and(|i| i.network == segment.id);
+            let flags = if is_routed { UP } else { UP | NO_ARP };
+            let Some(bridge) = self.bridge(segment, flags, there.get(&segment.bridge)) else {
                 continue;
             };
             known.insert(segment.bridge.clone(), bridge);
@@ -114,7 +120,7 @@ impl Walk<'_> {
         Some(known)
     }
 
-    fn bridge(&mut self, segment: &Segment, shown: Option<&Shown>) -> Option<u32> {
+    fn bridge(&mut self, segment: &Segment, flags: u32, shown: Option<&Shown>) -> Option<u32> {
         let mac = segment.mac;
         let name = &segment.bridge;
         if let Some(shown) = shown {
@@ -122,11 +128,11 @@ impl Walk<'_> {
                 self.found.push(format!("interface {name} is not a bridge"));
                 return None;
             }
-            if !shown.up || shown.mtu != segment.mtu || shown.address != mac {
+            if shown.flags & (UP | NO_ARP) != flags || shown.mtu != segment.mtu.link || shown.address != mac {
                 let mut request = Request::new();
-                request.begin(libc::RTM_NEWLINK, 0, &link_head(shown.index, UP, UP));
+                request.begin(libc::RTM_NEWLINK, 0, &link_head(shown.index, flags, UP | NO_ARP));
                 request
-                    .put_u32(libc::IFLA_MTU, segment.mtu)
+                    .put_u32(libc::IFLA_MTU, segment.mtu.link)
                     .put(libc::IFLA_ADDRESS, &mac);
                 self.differs(format!("set up bridge {name}"), &mut request);
             }
@@ -136,7 +142,7 @@ impl Walk<'_> {
         request.begin(libc::RTM_NEWLINK, CREATE, &link_head(0, 0, 0));
         request
             .put_text(libc::IFLA_IFNAME, name)
-            .put_u32(libc::IFLA_MTU, segment.mtu)
+            .put_u32(libc::IFLA_MTU, segment.mtu.link)
             .put_u32(libc::IFLA_GROUP, CONTAINERS_GROUP)
             .put(libc::IFLA_ADDRESS, &mac)
             .nest(libc::IFLA_LINKINFO, |info| {
@@ -150,7 +156,7 @@ impl Walk<'_> {
         // No address that nobody asked for; a kernel without IPv6 has no such file.
         let _ = in_engine(|| std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6"), "1"));
         let mut request = Request::new();
-        request.begin(libc::RTM_NEWLINK, 0, &link_head(index, UP, UP));
+        request.begin(libc::RTM_NEWLINK, 0, &link_head(index, flags, flags));
         self.differs(format!("bring up bridge {name}"), &mut request);
         Some(index)
     }
@@ -163,11 +169,11 @@ impl Walk<'_> {
     ) -> Option<u32> {
         let name = &segment.vxlan;
         if let Some(shown) = shown {
-            if !shown.up || shown.mtu != segment.mtu || shown.master != bridge {
+            if !shown.up || shown.mtu != segment.mtu.link || shown.master != bridge {
                 let mut request = Request::new();
                 request.begin(libc::RTM_NEWLINK, 0, &link_head(shown.index, UP, UP));
                 request
-                    .put_u32(libc::IFLA_MTU, segment.mtu)
+                    .put_u32(libc::IFLA_MTU, segment.mtu.link)
                     .put_u32(libc::IFLA_MASTER, bridge);
                 self.differs(format!("set up VXLAN interface {name}"), &mut request);
             }
@@ -178,7 +184,7 @@ impl Walk<'_> {
         request.begin(libc::RTM_NEWLINK, CREATE, &link_head(0, 0, 0));
         request
             .put_text(libc::IFLA_IFNAME, name)
-            .put_u32(libc::IFLA_MTU, segment.mtu)
+            .put_u32(libc::IFLA_MTU, segment.mtu.link)
             .nest(libc::IFLA_LINKINFO, |info| {
                 info.put_text(libc::IFLA_INFO_KIND, "vxlan");
                 info.nest(libc::IFLA_INFO_DATA, |data| {
@@ -296,6 +302,7 @@ fn parse(message: &Message) -> Option<(String, Shown)> {
         index: message.u32(4)?,
         up: message.u32(8)? & UP != 0,
         mtu: attributes.u32(libc::IFLA_MTU).unwrap_or(0),
+        flags: message.u32(8)?,
         master: attributes.u32(libc::IFLA_MASTER).unwrap_or(0),
         address: attributes.get(libc::IFLA_ADDRESS).unwrap_or_default().to_vec(),
         kind: kind.to_owned(),

@@ -13,10 +13,12 @@ mod data_path;
 mod follow;
 mod host_probe;
 mod inside;
+mod interface;
 mod links;
 mod maps;
 mod neighbour_limits;
 mod neighbours;
+mod path_mtu;
 mod probe;
 mod relay;
 pub(crate) mod routes;
@@ -44,6 +46,8 @@ pub use beacon::Beacon;
 pub use bypass::Port;
 pub use host_probe::probe_hosts;
 pub use inside::{Inside, answer_over};
+pub use interface::InterfaceSettings;
+pub use path_mtu::measure_paths;
 pub use probe::send_probes;
 
 /// The overlay half of the namespace that opened this (the daemon's).
@@ -155,7 +159,10 @@ impl Overlays {
             failed: None,
         };
         // These rules are there before what they are about, and go after it.
-        let seal = ruleset::seal(plan);
+        // A rootless node's tunnel translates addresses itself.
+        let is_foreign = |own: &_| !shoal_node_os::netns::is_detached() && !links::is_here(*own);
+        let encrypted = plan.segments.values().find(|segment| segment.tunnel.is_some());
+        let seal = ruleset::seal(plan, encrypted.map(|segment| segment.local).filter(is_foreign));
         if seal.is_some() && !walk.table(&self.seal, seal.as_ref(), recheck) {
             return walk.end(None);
         }

@@ -13,7 +13,7 @@ use crate::expression::octets;
 use crate::netlink::{Message, Request};
 
 /// Marks our routes, and the rules of earlier releases. It is also the first byte of our marks.
-const PROTOCOL: u8 = 0x5a;
+pub(super) const PROTOCOL: u8 = 0x5a;
 /// Of our rules: systemd-networkd deletes foreign rules of any other protocol when it configures a link.
 const KERNEL: u8 = libc::RTPROT_KERNEL;
 const ROUTE_HEAD_BYTES: usize = 12;
@@ -28,7 +28,7 @@ pub(crate) const TO_TABLE: u8 = 1;
 const PRIORITY: u32 = 20_000;
 const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_REPLACE as u16;
 
-/// A route of ours: table, target, gateway.
+/// A route of ours: table, target, gateway. A target on the link is its own gateway.
 type Route = (u32, IpNet, IpAddr);
 /// A rule of ours: the family, the interface that packets come in by, the mark, which is also the table, and the protocol.
 type Rule = (bool, String, u32, u8);
@@ -191,7 +191,7 @@ fn parse_route(message: &Message, index: u32) -> Option<Route> {
     Some((
         attributes.u32(libc::RTA_TABLE)?,
         IpNet::new(target, *message.body.get(1)?).ok()?,
-        address(attributes.get(libc::RTA_GATEWAY)?)?,
+        attributes.get(libc::RTA_GATEWAY).map_or(Some(target), address)?,
     ))
 }
 
@@ -209,7 +209,7 @@ fn write_route(request: &mut Request, kind: u16, flags: u16, route: &Route, inde
         request.put(libc::RTA_DST, &octets(target.addr()));
     }
     // One that goes may be known by its target alone.
-    if !gateway.is_unspecified() {
+    if !gateway.is_unspecified() && *gateway != target.addr() {
         request.put(libc::RTA_GATEWAY, &octets(*gateway));
     }
     request

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use shoal_node_core_network::netplan::Protocol;
 use shoal_node_core_network::overlay::{Balance, Fenced, Ingress, OverlayPlan, Tunnel, Vip};
@@ -267,9 +268,15 @@ pub(super) fn seal_table(sid: &str) -> String {
     format!("shoal-{sid}-sealed")
 }
 
-/// The VXLAN packets to drop, if any.
-pub(super) fn seal(plan: &OverlayPlan) -> Option<Ruleset> {
+/// The VXLAN packets to drop, if any. `behind_nat` is the node's address, if no interface of the host has it.
+pub(super) fn seal(plan: &OverlayPlan, behind_nat: Option<Ipv4Addr>) -> Option<Ruleset> {
     let mut rules = plan.tunnel.as_ref().map(only_by_tunnel);
+    if let Some((tunnel, own)) = plan.tunnel.as_ref().zip(behind_nat) {
+        rules
+            .get_or_insert_default()
+            .chains
+            .extend(translate_in_tunnel(tunnel, own));
+    }
     let drop = |task: &Fenced| {
         Expressions::new()
             .source_in(std::net::IpAddr::V4(task.node).into())
@@ -288,6 +295,33 @@ pub(super) fn seal(plan: &OverlayPlan) -> Option<Ruleset> {
         rules.get_or_insert_default().chains.push(chain);
     }
     rules
+}
+
+/// The provider's NAT does not see packets inside the tunnel, and peers accept only the node's public address there.
+fn translate_in_tunnel(tunnel: &Tunnel, own: Ipv4Addr) -> [Chain; 2] {
+    let vxlan = || {
+        Expressions::new()
+            .family(false)
+            .target_port(Protocol::Udp, tunnel.vxlan_port)
+    };
+    let arriving = vxlan()
+        .arrives_by(&tunnel.link)
+        .redirect_to_address(super::tunnel::DUMMY.into());
+    let leaving = vxlan().leaves_by(&tunnel.link).leave_as(own.into());
+    [
+        Chain::new(
+            "from-public",
+            "nat",
+            (POSTROUTING, SOURCE_NAT),
+            vec![leaving.finish()],
+        ),
+        Chain::new(
+            "to-public",
+            "nat",
+            (PREROUTING, BEFORE_DNAT),
+            vec![arriving.finish()],
+        ),
+    ]
 }
 
 /// Frames of encrypted networks come by the tunnel and leave by it, or not at all.

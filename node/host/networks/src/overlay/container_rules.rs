@@ -1,5 +1,5 @@
-//! The rules inside a container on cluster networks: load balancing of service addresses, and return routes for published
-//! ports.
+//! The rules inside a container on cluster networks: load balancing of service addresses, return routes for published ports,
+//! and the MTU and subnets of its interfaces.
 
 use crate::driver::Driver;
 use crate::endpoint::Endpoint;
@@ -7,9 +7,9 @@ use crate::table::NetworkTable;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_network::overlay::{Balance, Changes, OverlayPlan, Target};
-use shoal_node_drivers_network::overlay::{Inside, answer_over};
+use shoal_node_drivers_network::overlay::{Inside, InterfaceSettings, answer_over};
 use shoal_node_drivers_network::{Error as DriverError, Netns};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -21,15 +21,43 @@ pub(super) struct ContainerRules {
     attachments: Vec<(String, IpAddr)>,
     /// SCTP ports that have a return route.
     answered: Mutex<BTreeSet<Target>>,
+    /// By the container's address: the gateway and the MTU of its return route.
+    return_routes: Mutex<BTreeMap<IpAddr, (IpAddr, u32)>>,
+    interfaces: Vec<Interface>,
+}
+
+struct Interface {
+    network: String,
+    name: String,
+    host_link: String,
+    /// Settings are written only when they change, so a privileged container can keep its own.
+    applied: Mutex<Option<InterfaceSettings>>,
 }
 
 impl ContainerRules {
+    fn update_interfaces(&self, plan: &OverlayPlan) -> std::result::Result<(), DriverError> {
+        for interface in &self.interfaces {
+            let Some(segment) = plan.segments.get(&interface.network) else {
+                continue;
+            };
+            let (wanted, mut applied) = (InterfaceSettings::of(segment), interface.applied.lock());
+            if applied.as_ref() != Some(&wanted) {
+                wanted.apply(&self.netns, &interface.name, &interface.host_link)?;
+                *applied = Some(wanted);
+            }
+        }
+        Ok(())
+    }
+
     pub fn converge(
         &self,
         plan: &OverlayPlan,
         recheck: bool,
         change: bool,
     ) -> std::result::Result<Vec<String>, DriverError> {
+        if change {
+            self.update_interfaces(plan)?;
+        }
         let mut balance = Balance::default();
         for segment in self.networks.iter().filter_map(|id| plan.segments.get(id)) {
             balance.merge(&segment.balance);
@@ -48,9 +76,12 @@ impl ContainerRules {
                 let own = ingress.associations.iter().filter(|to| to.address == *address);
                 let own: BTreeSet<Target> = own.copied().collect();
                 let mut answered = self.answered.lock();
-                if recheck || !own.is_subset(&answered) {
+                let segment = plan.segments.get(&ingress.network).filter(|_| address.is_ipv4());
+                let mtu = segment.map_or(0, |segment| segment.mtu.of_routes());
+                let before = self.return_routes.lock().insert(*address, (gateway, mtu));
+                if recheck || before != Some((gateway, mtu)) || !own.is_subset(&answered) {
                     let ports = own.iter().map(|to| to.port).collect();
-                    answer_over(&self.netns, *address, gateway, &ports)?;
+                    answer_over(&self.netns, *address, gateway, mtu, &ports)?;
                     answered.extend(own);
                 }
             }
@@ -100,12 +131,22 @@ impl NetworkTable {
                 addresses.map(|a| (bridge.clone(), a)).collect()
             })
         };
+        let interface = |e: &&Endpoint| {
+            Some(Interface {
+                network: e.network_id.clone(),
+                name: e.name.clone(),
+                host_link: e.host_link()?.to_owned(),
+                applied: Mutex::default(),
+            })
+        };
         let part = Arc::new(ContainerRules {
             inside: Inside::of(netns).map_err(Error::internal)?,
             netns: netns.clone(),
             networks: on.iter().map(|e| e.network_id.clone()).collect(),
             attachments: on.iter().flat_map(attachments).collect(),
             answered: Mutex::default(),
+            return_routes: Mutex::default(),
+            interfaces: on.iter().filter_map(interface).collect(),
         });
         let now = || {
             let now = self.inner.overlay.now.lock();
@@ -132,6 +173,14 @@ impl NetworkTable {
         Ok(())
     }
 
+    /// Makes the next check write the settings of all interfaces, after some were recreated.
+    pub(crate) fn forget_interface_settings(&self) {
+        let now = self.inner.overlay.now.lock();
+        for interface in now.inside.values().flat_map(|rules| &rules.interfaces) {
+            *interface.applied.lock() = None;
+        }
+    }
+
     pub(crate) fn leave_overlays(&self, container: &str) {
         self.inner.overlay.now.lock().inside.remove(container);
     }
@@ -141,7 +190,6 @@ impl NetworkTable {
 mod tests {
     use super::*;
     use shoal_node_core_network::overlay::{Ingress, Vip};
-    use std::collections::BTreeMap;
     use std::process::Command;
 
     const OWN: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 1, 5));
@@ -196,6 +244,8 @@ mod tests {
             networks: Vec::new(),
             attachments: vec![("ob".to_owned(), OWN)],
             answered: Mutex::default(),
+            return_routes: Mutex::default(),
+            interfaces: Vec::new(),
         };
         part.converge(&plan(&[]), false, true).expect("brought");
         assert!(!rules().contains("sctp"), "{}", rules());

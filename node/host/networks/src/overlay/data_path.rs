@@ -38,7 +38,7 @@ impl OwnBeacon {
 }
 
 impl Current {
-    fn paths(&mut self) -> Arc<Paths> {
+    pub(super) fn paths(&mut self) -> Arc<Paths> {
         let compute = || Arc::new(self.layout.as_ref().map(Layout::paths).unwrap_or_default());
         self.paths.get_or_insert_with(compute).clone()
     }
@@ -81,6 +81,7 @@ impl OverlayNetworks {
         let state = &self.0.inner.overlay;
         self.configure_beacon();
         let paths = state.now.lock().paths();
+        self.check_in_background(&paths);
         let round = state.now.lock().monitor.next_round(&paths);
         let probes = round.into_iter().map(|path| (paths.path_probe(&path), path));
         let results = self.send_probes(probes, timeout)?;
@@ -103,16 +104,18 @@ impl OverlayNetworks {
         self.send_probes(probes, timeout)
     }
 
+    pub(super) fn own_beacon(&self) -> Option<(Arc<Beacon>, BeaconPlan)> {
+        let own = self.0.inner.overlay.data_path.beacon.lock();
+        own.beacon.clone().zip(own.configured)
+    }
+
     fn send_probes<K>(
         &self,
         probes: impl Iterator<Item = (HostProbe, K)>,
         timeout: Duration,
     ) -> Result<Vec<(K, bool)>> {
         let (probes, keys): (Vec<HostProbe>, Vec<K>) = probes.unzip();
-        let (beacon, plan) = {
-            let own = self.0.inner.overlay.data_path.beacon.lock();
-            (own.beacon.clone(), own.configured)
-        };
+        let (beacon, plan) = self.own_beacon().unzip();
         let replies = probe_hosts(beacon.as_deref().zip(plan), &probes, timeout).map_err(Error::internal)?;
         Ok(keys
             .into_iter()

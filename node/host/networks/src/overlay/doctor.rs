@@ -5,8 +5,9 @@ use super::container_rules::ContainerRules;
 use crate::cleanup::STALE_VETH_DELAY;
 use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
-use shoal_node_core_network::overlay::Layout;
+use shoal_node_core_network::overlay::{Layout, Outcome};
 use shoal_node_drivers_network::overlay::send_probes;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How often a difference in the fast path must be seen before it is reported.
@@ -28,11 +29,22 @@ impl OverlayNetworks {
             .map(Layout::probes);
         let probes = probes.unwrap_or_default();
         let outcomes = send_probes(&probes).map_err(Error::internal)?;
-        let findings = probes
-            .iter()
-            .zip(outcomes)
-            .filter_map(|(probe, outcome)| probe.finding(outcome));
+        let results = || probes.iter().zip(&outcomes);
+        let replied = results().filter(|(_, outcome)| **outcome != Outcome::NoReply);
+        let working: BTreeSet<_> = replied.map(|(probe, _)| &probe.path).collect();
+        let findings =
+            results().filter_map(|(probe, outcome)| probe.finding(*outcome, working.contains(&probe.path)));
         Ok(findings.collect())
+    }
+
+    /// Returns what the same checks keep finding in the background. Conflicts and broken paths are warnings of `docker info`.
+    pub fn lasting_findings(&self) -> Vec<String> {
+        let now = self.0.inner.overlay.now.lock();
+        let unavailable = now.plan().into_iter().flat_map(|plan| plan.problems.values());
+        unavailable
+            .map(|problem| problem.why.clone())
+            .chain(now.findings.lasting())
+            .collect()
     }
 
     /// Describes the differences between the plan and this host. Blocks.

@@ -8,6 +8,7 @@ mod data_path;
 mod doctor;
 mod names;
 mod records;
+mod underlay;
 
 pub(super) use records::check_endpoint;
 
@@ -20,7 +21,7 @@ use container_rules::ContainerRules;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_network::overlay::{
-    self, Attachment, Changes, EndpointEntry, Layout, Monitor, NetworkUpdate, OverlayPlan, Paths,
+    self, Attachment, Changes, EndpointEntry, Findings, Layout, Monitor, NetworkUpdate, OverlayPlan, Paths,
 };
 use shoal_node_drivers_network::Error as DriverError;
 use shoal_node_drivers_network::overlay::{Overlays, Port};
@@ -51,6 +52,7 @@ pub(super) struct State {
     /// Held while a plan is applied, so that an older one never overwrites a newer one.
     applying: Mutex<()>,
     data_path: data_path::DataPath,
+    checks: underlay::Checks,
 }
 
 #[derive(Default)]
@@ -67,6 +69,7 @@ struct Current {
     inside: HashMap<String, Arc<ContainerRules>>,
     read_at: Option<Instant>,
     monitor: Monitor,
+    findings: Findings,
     /// Computed from the layout on demand.
     paths: Option<Arc<Paths>>,
 }
@@ -89,6 +92,7 @@ impl Current {
                 let mut layout = Layout::of(sid, &node, network_entries);
                 if self.layout.is_none() || node.is_empty() {
                     self.monitor = Monitor::new(layout.is_isolated());
+                    self.findings = Findings::default();
                 }
                 layout.avoid(self.monitor.broken_paths());
                 self.layout = Some(layout);
@@ -116,6 +120,7 @@ impl State {
             now: Mutex::default(),
             applying: Mutex::default(),
             data_path: Default::default(),
+            checks: Default::default(),
         })
     }
 }
@@ -188,6 +193,15 @@ impl OverlayNetworks {
         }))
     }
 
+    /// Whether this host knows the subnet of the address. A task may arrive before the change of its network is applied.
+    pub fn has_subnet_of(&self, attachment: &Attachment) -> bool {
+        let address = std::net::IpAddr::V4(attachment.address);
+        let found = self.0.look(attachment.network.as_str(), |record| {
+            record.subnets.iter().any(|subnet| subnet.net.contains(&address))
+        });
+        found.unwrap_or(false)
+    }
+
     /// The public key of this host's encrypted tunnel; empty if the kernel supports none.
     pub fn key(&self) -> String {
         let key = self.0.inner.overlay.driver.key();
@@ -231,12 +245,16 @@ impl NetworkTable {
             tracing::debug!(%difference, "updated cluster networks");
         }
         self.keep_records(plan)?;
-        let containers: Vec<Arc<ContainerRules>> = state.now.lock().inside.values().cloned().collect();
-        for rules in containers {
+        let (containers, mut differences) = (state.now.lock().inside.clone(), found.clone());
+        for (id, rules) in containers {
             if let Err(error) = rules.converge(plan, recheck, true) {
                 // The container has probably exited; the next check retries otherwise.
                 tracing::debug!(%error, "could not update a container's service addresses");
+                differences.push(format!("container {id}: {error}"));
             }
+        }
+        if is_check {
+            state.now.lock().findings.record_differences(differences);
         }
         // A deleted bridge has lost its ports.
         if found.iter().any(|difference| difference.starts_with("create ")) {

@@ -25,7 +25,8 @@ impl NetworkTable {
                 // The default route is over the gateway bridge, not over the network itself.
                 internal: true,
                 attachable: segment.attachable,
-                options: [(MTU.to_owned(), segment.mtu.to_string())].into(),
+                // The containers' rules lower it. After a downgrade, any other value would cost running containers their names.
+                options: [(MTU.to_owned(), segment.mtu.ceiling.to_string())].into(),
                 enable_ipv6: segment.six.is_some(),
                 subnets: subnets(segment),
                 link: segment.bridge.clone(),
@@ -70,7 +71,14 @@ fn subnets(segment: &Segment) -> Vec<Subnet> {
         given: true,
         ..Subnet::new(net)
     };
-    std::iter::once(four).chain(six).map(subnet).collect()
+    let retired = segment
+        .retired
+        .map(|(net, gateway)| (IpNet::from(net), IpAddr::from(gateway)));
+    std::iter::once(four)
+        .chain(retired)
+        .chain(six)
+        .map(subnet)
+        .collect()
 }
 
 /// Refuses an endpoint on a cluster network without an address from the cluster.

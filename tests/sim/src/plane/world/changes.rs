@@ -91,7 +91,7 @@ impl World {
             subnet: subnet.to_owned(),
             ..Default::default()
         };
-        let network = networks::network(&self.state, name.into(), spec, &[subnet], &[]);
+        let network = networks::network(&self.state, name.into(), spec, &[subnet]);
         let network = network.expect("a network that fits");
         self.must(vec![Write::Create(Object::from(network))]);
     }

@@ -21,7 +21,7 @@ use crate::netlink::Request;
 use crate::tun;
 
 /// The IPv4 dummy address of RFC 7600.
-const DUMMY: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 0, 8);
+pub(super) const DUMMY: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 0, 8);
 const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
 
 /// This daemon's end of it.

@@ -1,0 +1,36 @@
+//! The host's own network, which is outside the engine's namespace for a rootless daemon.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+use shoal_node_core_network::underlay::Interface;
+
+use super::{CONTAINERS_GROUP, Links, used};
+use crate::error::Result;
+use crate::netlink::{Family, Socket};
+
+/// Lists the interfaces that have an address or a route. Routes over several interfaces belong to one without a name.
+pub fn host_interfaces() -> Result<Vec<Interface>> {
+    let mut socket = Socket::open_here(Family::Route)?;
+    let mut found: BTreeMap<u32, Interface> = BTreeMap::new();
+    for (index, address) in used::addresses(&mut socket)? {
+        found.entry(index).or_default().addresses.push(address);
+    }
+    // VPNs keep their routes in tables of their own.
+    for (index, route) in used::routes_in(&mut socket, |table| table != libc::RT_TABLE_LOCAL)? {
+        found.entry(index).or_default().routes.push(route);
+    }
+    let links = Links {
+        socket: Mutex::new(socket),
+    };
+    let mut interfaces = Vec::from_iter(found.remove(&0));
+    interfaces.extend(links.list()?.0.into_values().filter_map(|(link, _)| {
+        Some(Interface {
+            name: link.name,
+            mtu: link.mtu,
+            for_containers: link.group == CONTAINERS_GROUP,
+            ..found.remove(&link.index)?
+        })
+    }));
+    Ok(interfaces)
+}
