@@ -3,6 +3,7 @@
 use crate::Timestamp;
 use crate::monitor::NodeStatus;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The source of the problems that follow from the managers' state. A node's is `node/ID`.
@@ -14,6 +15,9 @@ pub struct ProblemList {
     /// Sorted by severity, kind and name.
     pub problems: Vec<Problem>,
     pub unchecked: Vec<Unchecked>,
+    /// Risks of a cluster that works. They change no exit status, and are sent to no webhook.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub advice: Vec<Problem>,
 }
 
 /// A source whose problems are unknown or outdated.
@@ -113,6 +117,18 @@ impl Problem {
     }
 }
 
+/// The failures that a node's ingress proxy sees.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProxyFindings {
+    /// The proxy does not respond to its daemon.
+    pub hung: bool,
+    /// By task id: `refused`, `unreachable`, `silent`, `broken` or `server-error`. Releases may add causes.
+    pub failing: BTreeMap<String, String>,
+    /// The names of services for which requests find no task.
+    pub unserved: BTreeSet<String>,
+}
+
 /// One node's part of the list.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -123,6 +139,7 @@ pub struct NodeReport {
     /// Ids of tasks.
     pub out_of_memory: Vec<String>,
     pub unhealthy: Vec<String>,
+    pub proxy: ProxyFindings,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

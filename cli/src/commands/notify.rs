@@ -72,7 +72,7 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
     let WebhookSummary { name, format, .. } = s.client.submit(PATH, &request).await.map_err(explain)?;
     println!("{name}");
     eprintln!(
-        "Messages have the format {}. To send one now, run: shoal notify test {name}",
+        "Added webhook {name}. Messages have the format {}. To send one now, run: shoal notify test {name}",
         json!(format)
     );
     Ok(0)
@@ -99,12 +99,18 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
 }
 
 async fn test(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let test = async |name: &str| s.client.post(&format!("{PATH}/{name}/test")).await;
+    let test = async |name: &str| {
+        let sent = s.client.post(&format!("{PATH}/{name}/test")).await;
+        sent.inspect(|()| eprintln!("Sent a test message to webhook {name}, and its server accepted it."))
+    };
     each(&valid_names(m)?, test).await
 }
 
 async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let remove = async |name: &str| s.client.delete(&format!("{PATH}/{name}")).await;
+    let remove = async |name: &str| {
+        let removed = s.client.delete(&format!("{PATH}/{name}")).await;
+        removed.inspect(|()| eprintln!("Removed webhook {name}."))
+    };
     each(&valid_names(m)?, remove).await
 }
 

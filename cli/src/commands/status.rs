@@ -38,6 +38,7 @@ async fn status(s: &Session, m: &ArgMatches) -> Result<u8> {
     let ProblemList {
         mut problems,
         unchecked,
+        advice,
     } = match s.client.get("/shoal/problems").await {
         Err(error) if error.status() == Some(404) => {
             bail!("could not list the problems: the daemon is not Shoal, or is an older version")
@@ -70,6 +71,11 @@ async fn status(s: &Session, m: &ArgMatches) -> Result<u8> {
     let lacks_leader = unchecked.iter().any(|gap| gap.source == CLUSTER_SOURCE);
     if template.is_none() && !lacks_leader {
         let _ = tokio::time::timeout(AGES_TIMEOUT, print_ages(s, text(m, "stack"))).await;
+    }
+    if template.is_none() && text(m, "stack").is_none() {
+        for risk in &advice {
+            eprintln!("\nAdvice: {}.\n  Try: {}", risk.reason, risk.hint);
+        }
     }
     for gap in &unchecked {
         eprintln!("WARNING: {}", gap.reason);

@@ -8,6 +8,7 @@ use anyhow::{Result, anyhow, bail};
 use serde_json::{Value as Json, json};
 use shoal_api_client::query;
 use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
+use shoal_node_core_host::task::routed_port;
 use shoal_node_core_schedule::{cron, depends};
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
@@ -88,7 +89,9 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
             service["UpdateStatus"]["State"].as_str(),
             Some("updating" | "rollback_started")
         );
-        let failure = super::exhausted::failure(service, &tasks, done, wanted).filter(|_| !updating);
+        let failure = super::exhausted::failure(service, &tasks, done, wanted)
+            .or_else(|| unreachable_port(&tasks))
+            .filter(|_| !updating);
         // The service and its tasks are read at different moments, so the failure counts when it is seen twice.
         let seen_before = std::mem::replace(&mut failed_before, failure.is_some());
         let verdict = match (judge(service, done, wanted, rollback), failure) {
@@ -111,6 +114,13 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
             }
         }
     }
+}
+
+fn unreachable_port(tasks: &[Json]) -> Option<String> {
+    let wanted = tasks.iter().filter(|task| task["DesiredState"] == "running");
+    let mut errors = wanted.map(|task| task["Status"]["Err"].text());
+    let error = errors.find(|error| error.starts_with(routed_port::UNREACHABLE))?;
+    Some(format!("a task is not ready: {error}"))
 }
 
 /// How many tasks are as they should be, and how many should. `tasks` are those of the present spec.

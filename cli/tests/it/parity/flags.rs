@@ -93,7 +93,13 @@ fn every_docker_flag_exists_and_has_a_case() {
         pending.extend(
             command
                 .get_subcommands()
-                .map(|inner| (format!("{name} {}", inner.get_name()).trim().to_owned(), inner)),
+                .flat_map(|inner| {
+                    inner
+                        .get_name_and_visible_aliases()
+                        .into_iter()
+                        .map(move |word| (word, inner))
+                })
+                .map(|(word, inner)| (format!("{name} {word}").trim().to_owned(), inner)),
         );
         count += flags.len();
         findings.extend(missing(&name, command, &flags));

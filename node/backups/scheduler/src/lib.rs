@@ -13,6 +13,7 @@ mod backup;
 mod discover;
 mod dispatch;
 mod maintain;
+mod node_checks;
 mod progress;
 mod recover;
 mod restore;
@@ -35,6 +36,7 @@ pub struct Scheduler {
     turns: turns::Turns,
     /// Held while sources are added or removed, so that an outdated view undoes nothing.
     cataloging: Arc<Mutex<()>>,
+    checks: Arc<Mutex<node_checks::Checks>>,
 }
 
 impl Scheduler {
@@ -44,6 +46,7 @@ impl Scheduler {
             jobs,
             turns: turns::Turns::default(),
             cataloging: Arc::default(),
+            checks: Arc::default(),
         }
     }
 }

@@ -26,6 +26,7 @@ impl Scheduler {
             if self.has_work() {
                 tokio::select! {
                     () = self.keep_discovering() => {}
+                    () = self.keep_checking_nodes() => {}
                     () = self.keep_starting() => {}
                 }
             }
@@ -38,7 +39,7 @@ impl Scheduler {
         self.swarm.is_single_host() || raft.is_some_and(|raft| raft.leader)
     }
 
-    fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         self.swarm
             .known::<BackupTarget>()
             .is_some_and(|all| !all.is_empty())

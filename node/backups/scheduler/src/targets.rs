@@ -2,11 +2,10 @@
 
 use crate::store::{no_target, no_targets};
 use crate::{Scheduler, now};
-use futures_util::{StreamExt, stream};
-use shoal_api_backend::{ClusterNode, Error, Result};
+use shoal_api_backend::{Error, Result};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    AddTarget, Job, Operation, PauseReason, Repository, Source, SourceKind, TargetSummary, UpdateTarget,
+    AddTarget, PauseReason, Repository, Source, SourceKind, TargetSummary, UpdateTarget,
 };
 use shoal_api_types::labels::check_target_name;
 use shoal_node_backups_jobs::api_error;
@@ -17,8 +16,6 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const TARGETS_MAX: usize = 16;
-const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
-const REQUESTS_MAX: usize = 64;
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Scheduler {
@@ -28,8 +25,7 @@ impl Scheduler {
         } else {
             self.nodes()
         };
-        let requests = stream::iter(nodes).map(|node| self.warning(node));
-        let warnings: Vec<_> = requests.buffered(REQUESTS_MAX).collect().await;
+        let warnings = self.check_nodes(nodes).await;
         let mut sources = self.stored_sources().await?;
         sources.retain(|source| source.subject.kind != SourceKind::Cluster);
         let summary = |target: BackupTarget| TargetSummary {
@@ -41,23 +37,10 @@ impl Scheduler {
             url: target.url,
             paused: target.paused,
             append_only: target.append_only,
-            warnings: warnings.iter().flatten().cloned().collect(),
+            warnings: warnings.clone(),
             created_at: Timestamp::from_unix_nanos(target.meta.created_at.0.into()),
         };
         Ok(targets.into_iter().map(summary).collect())
-    }
-
-    /// Why a node that is up cannot run backups.
-    async fn warning(&self, node: ClusterNode) -> Option<String> {
-        let job = (!node.down).then(|| Job {
-            repository: Repository::default(),
-            operation: Operation::Version,
-        })?;
-        let error = timeout(VERSION_TIMEOUT, self.jobs.run_on(&node.id, job))
-            .await
-            .ok()?
-            .err()?;
-        Some(format!("{} cannot run backups: {error}", node.name))
     }
 
     pub(crate) async fn add(&self, request: AddTarget) -> Result<TargetSummary> {

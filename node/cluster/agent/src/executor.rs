@@ -200,8 +200,13 @@ pub trait Executor: Send + Sync + 'static {
     }
 
     /// Returns once the started container can take requests; where it has a health check, once it is healthy.
-    async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {
-        let _ = task;
+    /// `report_delay` sets the error that the task shows meanwhile.
+    async fn await_ready(
+        &self,
+        task: &Task,
+        report_delay: &(dyn Fn(String) + Sync),
+    ) -> Result<(), TaskError> {
+        let _ = (task, report_delay);
         Ok(())
     }
 

@@ -291,8 +291,14 @@ impl Runner {
             error: String::new(),
         };
         self.say(&task, starting, Some(started.container), None);
+        let (shared, status) = (self.shared.clone(), self.status.clone());
+        let report_delay = |error| {
+            let mut status = status.lock();
+            (status.err, status.timestamp) = (error, now());
+            shared.reporter.report(&task.id, &status);
+        };
         match self
-            .unless_changed(Act::Start, executor.await_ready(&task))
+            .unless_changed(Act::Start, executor.await_ready(&task, &report_delay))
             .await?
         {
             Ok(()) => Ok((Outcome::Done, None, Some(started.ports))),

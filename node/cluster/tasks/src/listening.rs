@@ -1,11 +1,16 @@
-//! Whether a task without a health check takes connections yet: its first process runs well before it listens, and the
-//! nodes would lead requests to a closed door. Learned from the kernel's list of sockets, so that nothing connects to it.
+//! Waits until a task accepts connections: its first process runs well before it listens. The kernel's list of sockets decides
+//! where it can, so that most tasks see no connection of ours.
 
+use crate::{TaskRunner, health, networks};
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels;
+use shoal_node_core_host::task::routed_port::ClosedPort;
 use shoal_raft_objects::{PortConfig, Task};
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 /// A task that publishes a port and does not listen there is not kept back for longer: it may do so when it likes.
@@ -13,6 +18,11 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Between two looks; longer each time.
 const LOOK_FIRST: Duration = Duration::from_millis(4);
 const LOOK_MAX: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The shortest time between two reports of a closed port, each of which is a write to the Raft log.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// The daemon's DNS resolver, which listens in every container.
+const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
 /// Returns once the process listens on every TCP port that the task publishes through the ingress network, once it is gone, or
 /// after five seconds. `pid` is the container's first process.
@@ -22,13 +32,80 @@ pub async fn await_listening(task: &Task, pid: i64) {
 
 async fn await_published(task: &Task, pid: i64) {
     let published = tcp_ports(task).filter(|p| p.publish_mode != "host");
-    let wanted = published.map(|p| p.target_port).collect();
-    await_ports(wanted, pid, |_| true).await;
+    let began = Instant::now();
+    for wanted in published.map(|p| p.target_port).collect::<Vec<_>>() {
+        while read_listeners(pid)
+            .await
+            .is_some_and(|all| all.iter().all(|own| own.port() != wanted))
+        {
+            pause(began).await;
+        }
+    }
 }
 
-/// Has no time limit, like a health check: an update must not replace working tasks with ones that take no requests.
-pub async fn await_http(port: u16, pid: i64) {
-    await_ports([port].into(), pid, |address| !is_loopback(address)).await;
+/// Returns once a proxy could connect to the task's HTTP port, if it has a route, or once its process is gone.
+pub async fn await_http(
+    runner: &TaskRunner,
+    task: &Task,
+    container: &ContainerInspect,
+    report_delay: &(dyn Fn(String) + Sync),
+) {
+    let Some(port) = http_port(task, container) else {
+        return;
+    };
+    let mut address = None;
+    for attachment in &task.networks {
+        let network = networks::wait(&runner.overlays, attachment.network.as_str()).await;
+        if network.is_ok_and(|network| network.ingress) {
+            address = Some(attachment.address);
+        }
+    }
+    let began = Instant::now();
+    let (mut known, mut changed_at) = (BTreeSet::new(), began);
+    let (mut reported, mut reported_at) = (String::new(), began);
+    while let Some(listeners) = read_listeners(container.state.pid).await {
+        if is_reachable(&listeners, address, port).await {
+            break;
+        }
+        if listeners != known {
+            (known, changed_at) = (listeners, Instant::now());
+        }
+        let closed = ClosedPort {
+            port,
+            is_healthy: health::is_checked(container),
+            listeners: &known,
+            unchanged: changed_at.elapsed(),
+        };
+        let text = closed.describe(task);
+        if text != reported && reported_at.elapsed() >= REPORT_INTERVAL {
+            report_delay(text.clone());
+            (reported, reported_at) = (text, Instant::now());
+        }
+        pause(began).await;
+    }
+}
+
+/// `address` is the task's on the ingress network.
+async fn is_reachable(listeners: &BTreeSet<SocketAddr>, address: Option<Ipv4Addr>, port: u16) -> bool {
+    let bound = || {
+        listeners
+            .iter()
+            .filter(|own| own.port() == port)
+            .map(SocketAddr::ip)
+    };
+    let Some(address) = address else {
+        return bound().any(|ip| !ip.is_loopback());
+    };
+    if bound().any(|ip| ip == Ipv4Addr::UNSPECIFIED || ip == address) {
+        return true;
+    }
+    // The list shows neither whether [::] takes IPv4, nor the sockets of a sandbox with its own kernel.
+    match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((address, port))).await {
+        Ok(Ok(_)) => true,
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => false,
+        // A fault of this host's network is not the task's.
+        _ => bound().any(|ip| ip.is_unspecified()),
+    }
 }
 
 /// The port for the HTTPS ingress, if the task has a route.
@@ -54,54 +131,50 @@ fn tcp_ports(task: &Task) -> impl Iterator<Item = &PortConfig> {
         .filter(|p| matches!(p.protocol.as_str(), "" | "tcp"))
 }
 
-/// `address` is as the kernel prints it: hexadecimal words in the host's byte order.
-fn is_loopback(address: &str) -> bool {
-    let word = |at: usize| u32::from_str_radix(address.get(at * 8..at * 8 + 8)?, 16).ok();
-    let words: Vec<u32> = (0..4).map_while(word).map(u32::from_be).collect();
-    match words[..] {
-        [four] | [0, 0, 0xffff, four] => four >> 24 == 127,
-        _ => words == [0, 0, 0, 1],
-    }
+async fn pause(began: Instant) {
+    let longest = (began.elapsed() / 50).clamp(LOOK_MAX, LOOK_MAX * 10);
+    tokio::time::sleep(began.elapsed().clamp(LOOK_FIRST, longest)).await;
 }
 
-async fn await_ports(wanted: BTreeSet<u16>, pid: i64, counts: fn(&str) -> bool) {
-    if wanted.is_empty() || pid <= 0 {
-        return;
-    }
-    let began = Instant::now();
-    let mut pause = LOOK_FIRST;
-    loop {
-        let there = tokio::task::spawn_blocking(move || ports(pid, counts)).await;
-        match there {
-            Ok(Ok(there)) if !wanted.is_subset(&there) => {}
-            // What became of it is told by who waits for its end.
-            _ => return,
-        }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min((began.elapsed() / 50).clamp(LOOK_MAX, LOOK_MAX * 10));
-    }
+/// The listening TCP sockets in the network namespace of a process. `None` once it is gone.
+async fn read_listeners(pid: i64) -> Option<BTreeSet<SocketAddr>> {
+    let read = move |name| std::fs::read_to_string(format!("/proc/{pid}/net/{name}"));
+    // A kernel without IPv6 lacks the second file.
+    let both = move || {
+        Some(listeners(
+            &[read("tcp").ok()?, read("tcp6").unwrap_or_default()].concat(),
+        ))
+    };
+    tokio::task::spawn_blocking(both).await.ok()?
 }
 
-/// The ports on which anybody listens in the network namespace of a process.
-fn ports(pid: i64, counts: fn(&str) -> bool) -> std::io::Result<BTreeSet<u16>> {
-    let mut found = listeners(&std::fs::read_to_string(format!("/proc/{pid}/net/tcp"))?, counts);
-    // A kernel without IPv6 has no such file.
-    if let Ok(six) = std::fs::read_to_string(format!("/proc/{pid}/net/tcp6")) {
-        found.extend(listeners(&six, counts));
-    }
-    Ok(found)
-}
-
-/// Of the text of `/proc/net/tcp` or `tcp6`: number, local address and port, the other end's, state, …
-fn listeners(table: &str, counts: fn(&str) -> bool) -> BTreeSet<u16> {
+/// Parses `/proc/net/tcp` or `tcp6`: number, local address and port, the other end's, state, …
+fn listeners(table: &str) -> BTreeSet<SocketAddr> {
     const LISTEN: &str = "0A";
-    let port = |line: &str| {
+    let socket = |line: &str| {
         let mut fields = line.split_whitespace().skip(1);
         let (local, _, state) = (fields.next()?, fields.next()?, fields.next()?);
-        let (address, port) = local.rsplit_once(':')?;
-        (state == LISTEN && counts(address)).then(|| u16::from_str_radix(port, 16).ok())?
+        let (address, port) = local.rsplit_once(':').filter(|_| state == LISTEN)?;
+        Some(SocketAddr::new(
+            parse_address(address)?,
+            u16::from_str_radix(port, 16).ok()?,
+        ))
     };
-    table.lines().filter_map(port).collect()
+    table
+        .lines()
+        .filter_map(socket)
+        .filter(|own| own.ip() != RESOLVER)
+        .collect()
+}
+
+/// The kernel prints hexadecimal words in the host's byte order.
+fn parse_address(text: &str) -> Option<IpAddr> {
+    let word = |at: usize| u32::from_str_radix(text.get(at * 8..at * 8 + 8)?, 16).ok();
+    let bytes: Vec<u8> = (0..4).map_while(word).flat_map(u32::to_ne_bytes).collect();
+    match <[u8; 4]>::try_from(&bytes[..]) {
+        Ok(four) => Some(four.into()),
+        Err(_) => Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical()),
+    }
 }
 
 #[cfg(test)]
@@ -115,10 +188,25 @@ mod tests {
             1: 00000000000000000000000000000000:0050 00000000000000000000000000000000:0000 0A 00000000:00000000\n   \
             2: 0100007F:C350 0100007F:1F90 01 00000000:00000000 00:00000000 00000000\n   \
             3: broken\n";
-        assert_eq!(listeners(table, |_| true), [0x1F90, 80].into());
-        assert_eq!(listeners(table, |address| !is_loopback(address)), [80].into());
-        assert!(is_loopback("00000000000000000000000001000000"));
-        assert!(listeners("", |_| true).is_empty());
+        let expected = ["127.0.0.1:8080", "[::]:80"].map(|text| text.parse().unwrap());
+        assert_eq!(listeners(table), expected.into());
+        assert!(
+            parse_address("00000000000000000000000001000000")
+                .unwrap()
+                .is_loopback()
+        );
+        assert!(listeners("").is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_connection_decides_what_the_list_cannot() {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let (address, port) = (Some(Ipv4Addr::LOCALHOST), socket.local_addr().unwrap().port());
+        let ipv6_only = [format!("[::]:{port}").parse().unwrap()].into();
+        assert!(!is_reachable(&ipv6_only, address, port).await);
+        let _unlisted = socket.listen(1).unwrap();
+        assert!(is_reachable(&BTreeSet::new(), address, port).await);
     }
 
     #[tokio::test]

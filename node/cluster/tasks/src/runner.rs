@@ -349,22 +349,34 @@ impl Executor for TaskRunner {
         fenced.map_err(|e| TaskError::Temporary(e.to_string()))
     }
 
-    async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {
+    async fn await_ready(
+        &self,
+        task: &Task,
+        report_delay: &(dyn Fn(String) + Sync),
+    ) -> Result<(), TaskError> {
         if task.spec.plugin_spec.is_some() {
             return Ok(());
         }
         let container = self.inspect(task).await?;
-        if health::is_checked(&container) {
-            return tokio::select! {
-                healthy = health::await_healthy(self.system.as_ref(), self.containers.as_ref(), task) => healthy,
-                () = network_owner::await_end(self, &container) => Err(fatal(shared_network::lost(task))),
-            };
+        let reachable = listening::await_http(self, task, &container, report_delay);
+        if !health::is_checked(&container) {
+            listening::await_listening(task, container.state.pid).await;
+            reachable.await;
+            return Ok(());
         }
-        listening::await_listening(task, container.state.pid).await;
-        if let Some(port) = listening::http_port(task, &container) {
-            listening::await_http(port, container.state.pid).await;
+        let (system, containers) = (self.system.as_ref(), self.containers.as_ref());
+        let ready = async {
+            health::await_healthy(system, containers, task).await?;
+            tokio::select! {
+                biased;
+                () = reachable => Ok(()),
+                () = health::await_unhealthy(system, containers, &container.id) => Err(fatal(start::UNHEALTHY)),
+            }
+        };
+        tokio::select! {
+            ready = ready => ready,
+            () = network_owner::await_end(self, &container) => Err(fatal(shared_network::lost(task))),
         }
-        Ok(())
     }
 
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError> {

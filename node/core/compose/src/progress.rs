@@ -6,7 +6,7 @@ use crate::stack::dependencies;
 use shoal_api_types::Timestamp;
 use shoal_api_types::labels::HTTP_HOST;
 use shoal_api_types::swarm::{DependencyState, Service, ServiceExplanation, ServiceSpec, Task};
-use shoal_node_core_host::task::{shared_network, start};
+use shoal_node_core_host::task::{routed_port, shared_network, start};
 use shoal_node_core_schedule::cron;
 use shoal_node_core_schedule::depends::{self, Condition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -202,7 +202,9 @@ impl Watched {
         let replicas = Replicas::of(service, &seen.tasks);
         self.note_failures(service, &replicas);
         let crashes = self.count_crashes(&replicas, excuse);
-        let overdue = self.never_healthy(&replicas);
+        let overdue = self
+            .never_healthy(&replicas)
+            .or_else(|| unreachable_port(&replicas));
         let stable = self.is_stable(service, &replicas, seen);
         let unplaced = replicas
             .starting
@@ -301,6 +303,13 @@ impl Watched {
         seen.elapsed.saturating_sub(self.running.1) >= monitor
             || (!undecided && replicas.running.iter().all(is_old))
     }
+}
+
+fn unreachable_port(replicas: &Replicas<'_>) -> Option<String> {
+    let mut errors = replicas.starting.iter().map(|task| &task.status.err);
+    errors
+        .find(|error| error.starts_with(routed_port::UNREACHABLE))
+        .cloned()
 }
 
 /// Whether to keep waiting for a service that crashes: its restart policy will end that, or a dependency may not be listening yet.

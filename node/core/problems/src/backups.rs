@@ -1,13 +1,17 @@
 //! The problems of scheduled backups and their targets.
 
 use crate::codes::*;
-use shoal_api_types::backup::{Failure, FailureKind, PauseReason, Source, SourceKind, SourceStatus};
+use crate::host;
+use shoal_api_types::backup::{
+    Failure, FailureKind, JobError, PauseReason, Source, SourceKind, SourceStatus,
+};
 use shoal_api_types::durations::human;
 use shoal_api_types::labels::{BACKUP, check_target_name};
 use shoal_api_types::problems::{Problem, ProblemKind};
 use shoal_node_core_access::stack_of;
 use shoal_raft_objects::{BackupSource, BackupTarget, Time};
 use shoal_raft_store::State;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(crate) const PARTIAL_HINT: &str =
@@ -17,6 +21,8 @@ pub(crate) const PARTIAL_HINT: &str =
 pub struct Backups {
     pub targets: Vec<Arc<BackupTarget>>,
     pub sources: Vec<Arc<BackupSource>>,
+    /// The nodes that cannot run backups, by id.
+    pub unfit_nodes: BTreeMap<String, JobError>,
 }
 
 /// The problem of a label that names `target`, should that not exist. A worker does not know the targets, so it reports
@@ -43,6 +49,16 @@ impl Backups {
                 .targets
                 .iter()
                 .any(|target| found.reason == unknown_reason(&target.name))
+    }
+
+    pub(crate) fn of_node(&self, id: &str, name: &str) -> Option<Problem> {
+        let error = self.unfit_nodes.get(id)?;
+        let found = Problem {
+            detail: error.to_string(),
+            hint: "shoal backup target ls names the remedy, and checks again".into(),
+            ..BACKUP_UNAVAILABLE.because(cause(error.kind))
+        };
+        Some(host::on_node(host::about("backups", found), id, name))
     }
 
     /// `state` is `None` on a single host.

@@ -84,10 +84,11 @@ pub(crate) fn of_status(status: &NodeStatus, lifetime: i64, wall: Time) -> Vec<P
             // Figures in the text may change while the warning lasts.
             let letters = warning.bytes().filter(u8::is_ascii_alphabetic);
             let hash = letters.fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-            found.push(about(
-                &format!("warning-{hash:08x}"),
-                DAEMON_WARNING.because(warning),
-            ));
+            let code = match warning.starts_with("no reply on the data path") {
+                true => DATA_PATH_WARNING,
+                false => DAEMON_WARNING,
+            };
+            found.push(about(&format!("warning-{hash:08x}"), code.because(warning)));
         }
     }
     found

@@ -44,6 +44,14 @@ pub(crate) fn problems(status: &IngressStatus, wall: Time) -> Vec<Problem> {
     all
 }
 
+pub(crate) fn hung_proxy(id: &str, name: &str) -> Problem {
+    let found = Problem {
+        hint: "the daemon replaces it after 30 s; if this recurs, check the host's load".into(),
+        ..PROXY_FAILED.because("the ingress's proxy does not respond")
+    };
+    host::on_node(host::about("proxy", found), id, name)
+}
+
 fn proxy(node: &ProxyStatus) -> Option<Problem> {
     let found = match node.state {
         ProxyState::Failed => PROXY_FAILED.because("the ingress's proxy cannot start or listen on its ports"),

@@ -4,19 +4,60 @@ use crate::codes::*;
 use crate::host;
 use shoal_api_types::durations::human;
 use shoal_api_types::problems::Problem;
+use shoal_node_core_cluster::liveness::SHUT_DOWN;
 use shoal_raft_objects::{Availability, Node, NodeId, NodeState, Now};
+use shoal_raft_store::State;
+use std::time::Duration;
+
+/// A host that has shut down becomes an error after this time.
+const REBOOT_TIME: Duration = Duration::from_secs(300);
+/// For the other managers and the data path to reach a node that has returned.
+const RETURN_TIME: Duration = Duration::from_secs(20);
+/// A node that becomes ready this soon after its creation has joined, not returned.
+const JOIN_TIME: Duration = Duration::from_secs(10);
+
+/// Whether the node has just shut down cleanly, or has just returned. Failures to reach it are then expected.
+pub(crate) fn is_rebooting(node: &Node, now: Now) -> bool {
+    let age = now.clock.since(node.status.since);
+    match node.status.state {
+        NodeState::Down => node.status.message == SHUT_DOWN && age < REBOOT_TIME,
+        NodeState::Ready => age < RETURN_TIME && node.status.since.since(node.meta.entered) > JOIN_TIME,
+        _ => false,
+    }
+}
+
+/// Whether `found` is a warning about the data path from or to a node that reboots.
+pub(crate) fn is_due_to_reboot(state: &State, found: &Problem, now: Now) -> bool {
+    found.title == DATA_PATH_WARNING.1
+        && state
+            .nodes()
+            .iter()
+            .filter(|node| is_rebooting(node, now))
+            .any(|node| {
+                found.object_id == node.id.as_str()
+                    || found.reason.contains(&format!("node {} (", node.display_name()))
+            })
+}
 
 /// `is_silent`: the node did not respond to the request for its report.
 pub(crate) fn problems(node: &Node, voters: &[(NodeId, bool)], is_silent: bool, now: Now) -> Vec<Problem> {
     let is_unreachable = voters.iter().any(|(id, reachable)| *id == node.id && !reachable);
     let state = match node.status.state {
         NodeState::Down => Some(down(node, now)),
+        _ if is_rebooting(node, now) => None,
         _ if is_unreachable => Some(MANAGER_UNREACHABLE.because("the leader cannot reach this manager")),
         NodeState::Ready => is_silent.then(|| NODE_UNREACHABLE.because("it did not report its status")),
         _ => Some(NODE_UNREACHABLE.because("it has no session with a manager")),
     };
     let state = state.map(|found| Problem {
-        hint: "check the host, its daemon and its network".into(),
+        hint: match node.status.state {
+            _ if is_rebooting(node, now) => "wait for it to start again",
+            NodeState::Down => {
+                "check the host, its daemon and its network; if it was reinstalled, repeat shoal swarm up"
+            }
+            _ => "check the host, its daemon and its network",
+        }
+        .into(),
         ..host::about("state", found)
     });
     // Those of a node that is down are outdated.
@@ -43,20 +84,31 @@ fn down(node: &Node, now: Now) -> Problem {
         reason += &format!("; no task is replaced for {left}, because {}", hold.reason.text());
     }
     let is_needed = node.spec.availability != Availability::Drain || node.manager.is_some();
+    let code = match is_rebooting(node, now) {
+        true => NODE_SHUT_DOWN,
+        false => NODE_DOWN.error_if(is_needed),
+    };
+    if is_rebooting(node, now) && node.manager.is_some() {
+        reason += "; keep the other managers up until it is back";
+    }
     Problem {
         since: timestamp(now.wall.before(now.clock.since(node.status.since)).0),
-        ..NODE_DOWN.error_if(is_needed).because(reason)
+        ..code.because(reason)
     }
 }
 
-pub(crate) fn quorum_at_risk(voters: &[(NodeId, bool)]) -> Option<Problem> {
+pub(crate) fn quorum_at_risk(state: &State, voters: &[(NodeId, bool)], now: Now) -> Option<Problem> {
     let (all, reachable) = (
         voters.len(),
         voters.iter().filter(|(_, reachable)| *reachable).count(),
     );
     let reason =
         format!("{reachable} of {all} managers are reachable; if one more fails, no change can be made");
-    (reachable < all && reachable <= all / 2 + 1).then(|| of_managers(QUORUM_AT_RISK.because(reason)))
+    let has_failed = |(id, reachable): &(NodeId, bool)| {
+        !reachable && state.node(id).is_none_or(|node| !is_rebooting(node, now))
+    };
+    (voters.iter().any(has_failed) && reachable <= all / 2 + 1)
+        .then(|| of_managers(QUORUM_AT_RISK.because(reason)))
 }
 
 pub(crate) fn no_quorum(node: &str) -> Problem {

@@ -6,7 +6,7 @@ use shoal_api_types::problems::Problem;
 use shoal_node_core_cluster::orchestrator::Slot;
 use shoal_node_core_cluster::{is_over, is_wanted, node_loss, waits_for};
 use shoal_node_core_host::lifecycle::Crashes;
-use shoal_node_core_host::task::start;
+use shoal_node_core_host::task::{routed_port, start};
 use shoal_raft_objects::{Now, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -43,6 +43,9 @@ impl Context<'_> {
                 return Some(UNHEALTHY.because(HEALTH_FAILS));
             }
             TaskState::New | TaskState::Pending if !task.status.err.is_empty() => pending(&task.status.err),
+            TaskState::Starting if task.status.err.starts_with(routed_port::UNREACHABLE) => {
+                PORT_UNREACHABLE.because(&task.status.err)
+            }
             _ => return self.restarts(slot, task).or_else(|| self.slow_start(task)),
         };
         Some(Problem {

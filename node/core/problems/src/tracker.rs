@@ -3,7 +3,8 @@
 //! A message is the difference between the list and the webhook's stored open problems. The tracker holds only timers, so a
 //! new leader sends what the old one had not. Times are by any monotonic clock.
 
-use crate::codes::{NODE_UNREACHABLE, RESTARTING, STANDBY_FAILED};
+use crate::advice;
+use crate::codes::{BACKUP_UNAVAILABLE, NODE_UNREACHABLE, RESTARTING, STANDBY_FAILED};
 use crate::list::order;
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemList, Severity};
 use shoal_raft_objects::Webhook;
@@ -76,7 +77,10 @@ impl Tracker {
         self.flaps
             .retain(|id, (at, _)| now < *at + FLAP_MEMORY || webhook.open.contains_key(id));
         let absent = webhook.open.values().filter(|open| {
-            !ids.contains(open.id.as_str()) && is_checked(&open.source) && !self.unsent.contains_key(&open.id)
+            !ids.contains(open.id.as_str())
+                && is_checked(&open.source)
+                && !self.unsent.contains_key(&open.id)
+                && !advice::prolongs(&list.advice, open)
         });
         let due = |id: &String| self.absent.get(id).copied().unwrap_or(now + self.hold(id));
         self.absent = absent.map(|open| (open.id.clone(), due(&open.id))).collect();
@@ -103,8 +107,13 @@ impl Tracker {
         if !is_known && self.unsent.len() + webhook.open.len() >= limit {
             return;
         }
-        let is_transient =
-            [RESTARTING.0, STANDBY_FAILED.0, NODE_UNREACHABLE.0].contains(&found.code.as_str());
+        let is_transient = [
+            BACKUP_UNAVAILABLE.0,
+            RESTARTING.0,
+            STANDBY_FAILED.0,
+            NODE_UNREACHABLE.0,
+        ]
+        .contains(&found.code.as_str());
         let due = now + if is_transient { SETTLE_TRANSIENT } else { SETTLE };
         let due = self.unsent.get(id).map_or(due, |unsent| unsent.due.min(due));
         let problem = Problem {

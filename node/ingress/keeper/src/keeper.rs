@@ -1,23 +1,27 @@
 //! The handle for the agent, the API and the daemon.
 
-use crate::process::{self, Config, Run, blocking};
+use crate::process::{self, Config, blocking};
 use crate::saved::Saved;
-use crate::supervisor::Supervisor;
+use crate::supervisor::{Serving, Supervisor};
 use crate::{log, metrics};
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use shoal_api_backend::{BoxStream, IngressLog, Result};
+use shoal_api_types::problems::ProxyFindings;
 use shoal_node_agent::{IngressHost, IngressLink};
 use shoal_node_metrics::Scrape;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The supervisor checks the proxy every 2 s, and waits for its response.
+const HUNG_AFTER: Duration = Duration::from_secs(15);
 
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct Keeper {
     config: Arc<Config>,
-    /// The process that accepts connections.
-    serving: Arc<Mutex<Option<Run>>>,
+    serving: Arc<Mutex<Option<Serving>>>,
 }
 
 impl Keeper {
@@ -46,8 +50,22 @@ impl Keeper {
         }
     }
 
+    pub fn findings(&self) -> ProxyFindings {
+        match &*self.serving.lock() {
+            Some(Serving {
+                findings,
+                checked_at: Some(at),
+                ..
+            }) => ProxyFindings {
+                hung: at.elapsed() > HUNG_AFTER,
+                ..findings.clone()
+            },
+            _ => ProxyFindings::default(),
+        }
+    }
+
     pub async fn add_metrics(&self, out: &mut Scrape) {
-        let serving = self.serving.lock().clone();
+        let serving = self.serving.lock().as_ref().map(|serving| serving.run.clone());
         if let Some(run) = serving {
             metrics::add(out, &run).await;
         }
@@ -61,6 +79,10 @@ impl IngressHost for Keeper {
         let last = saved.load().await;
         let supervisor = Supervisor::recover(self.config.clone()).await;
         tokio::join!(supervisor.run(&link, last, &self.serving), saved.follow(&link));
+        self.serving
+            .lock()
+            .iter_mut()
+            .for_each(|serving| serving.checked_at = None);
     }
 
     async fn leave(&self) {

@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use shoal_api_types::ingress::ProxyState;
+use shoal_api_types::problems::ProxyFindings;
 use shoal_node_agent::{IngressLink, IngressTable};
 use shoal_node_core_plugin::restart;
 use shoal_raft_objects::ProxyReport;
@@ -21,6 +22,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(50);
 /// A WebSocket can keep a retired process for ever. Beyond this number the oldest is killed.
 const PROCESSES_MAX: usize = 8;
+
+/// The process that accepts connections, as of the last check.
+pub struct Serving {
+    pub run: Run,
+    pub findings: ProxyFindings,
+    /// `None` while no further check is due.
+    pub checked_at: Option<Instant>,
+}
 
 pub struct Supervisor {
     config: Arc<Config>,
@@ -63,14 +72,22 @@ impl Supervisor {
     }
 
     /// Returns when the agent stops, and leaves the processes running. `saved` applies until a manager sends a table.
-    pub async fn run(mut self, link: &IngressLink, saved: IngressTable, serving: &Mutex<Option<Run>>) {
+    pub async fn run(mut self, link: &IngressLink, saved: IngressTable, serving: &Mutex<Option<Serving>>) {
         let (mut tables, mut table, mut logged) = (link.table.clone(), saved, String::new());
         loop {
             let received = tables.borrow_and_update().clone();
             let is_current = received.is_some();
             table = received.unwrap_or(table);
             let report = self.converge(&table, is_current).await;
-            *serving.lock() = self.serving().map(|proxy| proxy.run.clone());
+            *serving.lock() = self.serving().map(|proxy| Serving {
+                run: proxy.run.clone(),
+                findings: ProxyFindings {
+                    hung: false,
+                    failing: proxy.status.failing.clone(),
+                    unserved: proxy.status.unserved.clone(),
+                },
+                checked_at: report.is_some().then(Instant::now),
+            });
             let error = report
                 .as_ref()
                 .map(|report| report.error.clone())

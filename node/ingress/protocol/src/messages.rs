@@ -46,6 +46,10 @@ pub struct Response {
     pub busy: BTreeSet<String>,
     /// Why certificates are unusable, by id. An earlier certificate of the same id stays in use.
     pub refused: BTreeMap<String, String>,
+    /// The cause for each task that keeps failing requests: `refused`, `unreachable`, `silent`, `broken` or `server-error`.
+    pub failing: BTreeMap<String, String>,
+    /// The names of services for which requests have found no task for longer than an update takes.
+    pub unserved: BTreeSet<String>,
     /// Only for [`Request::Counters`].
     pub counters: Option<Counters>,
 }

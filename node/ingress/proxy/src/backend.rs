@@ -5,6 +5,8 @@
 
 use crate::backend_stream::BackendStream;
 use crate::body::Upload;
+use crate::health::{Fault, Seen};
+use crate::probe::Monitor;
 use crate::shared::now_ms;
 use crate::workers::PerWorker;
 use futures_util::future::Either;
@@ -12,6 +14,7 @@ use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use shoal_node_ingress_protocol::Limits;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -33,6 +36,9 @@ const AVOID_SILENT_MS: u64 = 10_000;
 pub struct Backend {
     pub address: SocketAddr,
     pub h2c: bool,
+    pub seen: PerWorker<Seen>,
+    /// Only the main thread uses it.
+    pub monitor: Mutex<Monitor>,
     /// 0 after a successful connect.
     avoided_until_ms: AtomicU64,
     /// By class, the most recently used last.
@@ -76,6 +82,8 @@ impl Backend {
         Self {
             address,
             h2c,
+            seen: PerWorker::default(),
+            monitor: Mutex::default(),
             avoided_until_ms: 0.into(),
             idle: PerWorker::default(),
         }
@@ -130,7 +138,8 @@ impl Backend {
             Err(_) => now_ms() + AVOID_SILENT_MS,
         };
         self.avoided_until_ms.store(until, Relaxed);
-        let sender = handshake(TokioIo::new(stream?), class)
+        let stream = stream.inspect_err(|error| self.seen.own().fail(Fault::of_connect(error)))?;
+        let sender = handshake(TokioIo::new(stream), class)
             .await
             .map_err(io::Error::other)?;
         Ok(Connection {

@@ -2,6 +2,7 @@
 
 use crate::client::{Client, Stall};
 use crate::exchange::Exchange;
+use crate::health::Fault;
 use crate::service::Service;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
@@ -121,6 +122,7 @@ impl Body for Download {
             Some(Err(error)) => {
                 exchange.set_error(error);
                 exchange.cut_short = true;
+                exchange.record_fault(Fault::of_transfer(error));
             }
             None => exchange.complete(),
         }

@@ -72,6 +72,10 @@ impl Client {
         Stall(self.clone())
     }
 
+    pub fn is_stalled(&self) -> bool {
+        self.stalled.load(Relaxed) > 0
+    }
+
     /// A client may not expect to be sent away before its first request.
     pub fn should_leave(&self) -> bool {
         self.shared.retiring.load(Relaxed) && self.used.load(Relaxed)

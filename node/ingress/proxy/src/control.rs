@@ -103,6 +103,7 @@ async fn converse(mut channel: Channel, control: Arc<Mutex<Control>>) -> io::Res
 impl Control {
     fn tick(&mut self) {
         self.entries.close_idle();
+        self.entries.check_health();
         if let Some(table) = self.entries.expire() {
             self.shared.table.store(Arc::new(table));
         }
@@ -150,6 +151,8 @@ impl Control {
             connections: self.shared.admission.connections() as u64,
             busy: self.entries.busy(),
             refused: self.entries.refused(),
+            failing: self.entries.failing(),
+            unserved: self.entries.unserved(),
             counters,
         };
         Ok((response, copies))

@@ -2,6 +2,7 @@
 
 use crate::backend::Backend;
 use crate::departed::{self, Departed};
+use crate::probe::Target;
 use crate::service::Service;
 use crate::shared::now_ms;
 use crate::table::{Backends, Host, Route, Table};
@@ -23,6 +24,8 @@ pub struct Entries {
     /// Each request holds its backend, so one that is still alive is busy.
     removed: Vec<(String, Weak<Backend>)>,
     services: BTreeMap<String, Arc<Service>>,
+    /// The first route of each service, by the service's id.
+    routed: HashMap<String, (Arc<Service>, Target)>,
 }
 
 struct Certificate {
@@ -92,6 +95,28 @@ impl Entries {
             .iter()
             .map(|(name, service)| (name.clone(), service.total()))
             .collect()
+    }
+
+    pub fn check_health(&self) {
+        for (entry, backend) in self.backends.values() {
+            if let Some((service, target)) = self.routed.get(&entry.service) {
+                service.record_task();
+                backend.monitor.lock().tick(backend, target);
+            }
+        }
+    }
+
+    pub fn failing(&self) -> BTreeMap<String, String> {
+        let faults = self.backends.iter().filter_map(|(task, (_, backend))| {
+            let fault = backend.monitor.lock().health.fault()?;
+            Some((task.clone(), fault.name().to_owned()))
+        });
+        faults.collect()
+    }
+
+    pub fn unserved(&self) -> BTreeSet<String> {
+        let unserved = self.services.values().filter(|service| service.is_unserved());
+        unserved.map(|service| service.name.clone()).collect()
     }
 
     pub fn close_idle(&self) {
@@ -198,7 +223,24 @@ impl Entries {
             host.routes.sort_by_key(|route| Reverse(route.prefix.len()));
             table.insert(name, host);
         }
+        self.index_routes();
         table
+    }
+
+    fn index_routes(&mut self) {
+        self.routed.clear();
+        for (name, host) in &self.hosts {
+            for route in &host.routes {
+                self.routed.entry(route.service.clone()).or_insert_with(|| {
+                    let target = Target {
+                        host: name.replace('*', "www"),
+                        path: route.path.clone(),
+                        https: host.certificate.is_some(),
+                    };
+                    (self.services[&route.service_name].clone(), target)
+                });
+            }
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::backend::{Backend, Connection};
 use crate::client::Client;
+use crate::health::Fault;
 use crate::log::Line;
 use crate::service::Service;
 use crate::table::Table;
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 
 /// By convention, the status of a request whose connection ended before the response.
 const ABANDONED: u16 = 499;
+/// A client that leaves sooner has not given up on the task.
+const GAVE_UP_AFTER: Duration = Duration::from_secs(2);
 const FIELD_BYTES_MAX: usize = 1024;
 
 pub struct Exchange {
@@ -85,7 +88,20 @@ impl Exchange {
     pub fn complete(&mut self) {
         if let (Some(backend), Some(connection)) = (&self.backend, self.connection.take()) {
             backend.keep(connection);
+            match self
+                .response
+                .and_then(|(status, _)| Fault::of_status(status.as_u16()))
+            {
+                Some(fault) => backend.seen.own().fail(fault),
+                None => backend.seen.own().succeed(),
+            }
         }
+    }
+
+    pub fn record_fault(&self, fault: Fault) {
+        self.backend
+            .iter()
+            .for_each(|backend| backend.seen.own().fail(fault));
     }
 
     fn log(&self, status: u16) {
@@ -115,6 +131,13 @@ impl Drop for Exchange {
             Some((status, wait)) => (status.as_u16(), wait),
             None => (ABANDONED, self.started.elapsed()),
         };
+        if self.response.is_none()
+            && wait >= GAVE_UP_AFTER
+            && self.error.is_none()
+            && !self.client.is_stalled()
+        {
+            self.record_fault(Fault::Silent);
+        }
         if let Some(service) = &self.service {
             let wait_us = wait.as_micros() as u64;
             let mut counters = service.counters.own();

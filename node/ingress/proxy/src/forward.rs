@@ -5,6 +5,7 @@
 use crate::backend::{Backend, Class, Connection};
 use crate::body::Upload;
 use crate::exchange::Exchange;
+use crate::health::Fault;
 use crate::refusal::{self, Refusal};
 use crate::target;
 use http::header::{HOST, TRANSFER_ENCODING};
@@ -52,6 +53,10 @@ pub async fn forward(
         exchange.error = None;
         exchange.service.iter().for_each(|service| service.end_outage());
         address(&mut request, exchange, connection.class)?;
+        if let Some(backend) = &exchange.backend {
+            let mut seen = backend.seen.own();
+            (seen.requested, seen.http2) = (true, connection.class == Class::Http2);
+        }
         let sending = {
             let mut spare = Request::default();
             if repeatable {
@@ -70,6 +75,9 @@ pub async fn forward(
         exchange.set_error(failure.error());
         if failure.error().is_user() && !repeatable {
             return Err(refusal::BAD_BODY);
+        }
+        if sends == 0 {
+            exchange.record_fault(Fault::of_transfer(failure.error()));
         }
         // Its other connections are probably broken too.
         exchange.backend.iter().for_each(|backend| backend.close_idle());
@@ -97,6 +105,10 @@ async fn connect(exchange: &mut Exchange, class: impl Fn(&Backend) -> Class) -> 
             pick_again(exchange)?;
         } else {
             exchange.error = Some(refusal.1.into());
+            exchange
+                .service
+                .iter()
+                .for_each(|service| service.record_no_task());
         }
         if exchange.started.elapsed() >= Duration::from_millis(limits.hold_ms) {
             return Err(refusal);

@@ -4,7 +4,7 @@
 //! the connections to tasks that it uses, so that a request wakes no other thread.
 //!
 //! ```text
-//! control → entries → table
+//! control → entries → table;  each second, entries → probe → health
 //! accept → connection → request (target, headers) → forward → backend;  body and tunnel carry the data
 //! ```
 
@@ -22,7 +22,9 @@ mod entries;
 mod exchange;
 mod forward;
 mod headers;
+mod health;
 mod log;
+mod probe;
 mod refusal;
 mod request;
 mod service;

@@ -165,6 +165,10 @@ fn relay(mut exchange: Box<Exchange>, mut response: Response<Incoming>, kind: Ki
         return response.map(|body| Download::new(body, exchange));
     }
     headers::set_websocket(response.headers_mut());
+    exchange
+        .backend
+        .iter()
+        .for_each(|backend| backend.seen.own().succeed());
     let (client, task) = (exchange.client.clone(), hyper::upgrade::on(&mut response));
     *client.tunnel.lock() = Some(Box::new(Tunnel { task, exchange }));
     response.map(|_| Download::Own(None))

@@ -9,6 +9,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 const HOLD_STEP: Duration = Duration::from_millis(100);
+/// Longer than the usual gap in a stop-first update.
+const UNSERVED_AFTER_MS: u64 = 20_000;
 
 #[derive(Default)]
 pub struct Service {
@@ -20,6 +22,8 @@ pub struct Service {
     /// When requests first and last found no task; the first is 0 once one has.
     outage_began_ms: AtomicU64,
     outage_seen_ms: AtomicU64,
+    /// When a request first found no task in the table; 0 once there is one.
+    no_task_since_ms: AtomicU64,
 }
 
 impl Service {
@@ -52,6 +56,21 @@ impl Service {
         if self.outage_began_ms.load(Relaxed) != 0 {
             self.outage_began_ms.store(0, Relaxed);
         }
+    }
+
+    pub fn record_no_task(&self) {
+        let _ = self
+            .no_task_since_ms
+            .compare_exchange(0, now_ms(), Relaxed, Relaxed);
+    }
+
+    pub fn record_task(&self) {
+        self.no_task_since_ms.store(0, Relaxed);
+    }
+
+    pub fn is_unserved(&self) -> bool {
+        let since = self.no_task_since_ms.load(Relaxed);
+        since != 0 && now_ms() >= since + UNSERVED_AFTER_MS
     }
 
     pub fn total(&self) -> ServiceCounters {

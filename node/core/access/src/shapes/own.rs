@@ -133,7 +133,7 @@ pub(crate) static UNUSED: Shape = Fields(&[("Missing", &Text), ("Items", &Fields
 pub(crate) static PROBLEMS: Shape = Fields(&[
     ("Unchecked", &Fields(&[("Source Reason", &Text)])),
     (
-        "Problems",
+        "Problems Advice",
         &Fields(&[(
             "ID Kind Code Severity Title Reason Name ObjectID Node Stack Since Hint Source",
             &Text,

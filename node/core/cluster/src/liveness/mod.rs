@@ -20,6 +20,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What Docker says of a node that stopped answering.
 const SILENT: &str = "heartbeat failure";
+/// The message of a node that announced its end. Both causes send the same announcement.
+pub const SHUT_DOWN: &str = "the host shut down or left the swarm";
 
 pub fn grace(state: &State) -> std::time::Duration {
     Timing::of(state).grace
@@ -155,7 +157,12 @@ pub(crate) fn judge(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
         };
         wake_at = earliest(wake_at, due);
         if (next, absence) != (node.status.state, node.status.absence) {
-            draft.update_node(with_status(node, next, absence, now));
+            let message = match next {
+                NodeState::Down if judge.memory.left.contains(&node.id) => SHUT_DOWN,
+                NodeState::Down => SILENT,
+                _ => "",
+            };
+            draft.update_node(with_status(node, next, message, absence, now));
         }
     }
     memory.due = wake_at;
@@ -223,14 +230,14 @@ impl Judge<'_> {
     }
 }
 
-fn with_status(node: &Node, state: NodeState, absence: Option<Absence>, now: Time) -> Node {
+fn with_status(node: &Node, state: NodeState, message: &str, absence: Option<Absence>, now: Time) -> Node {
     let mut node = node.clone();
     node.status.absence = absence;
     if node.status.state == state {
         node.mark_changed();
     } else {
         node.status.state = state;
-        node.status.message = if state == NodeState::Down { SILENT } else { "" }.into();
+        node.status.message = message.into();
         node.status.since = now;
     }
     node

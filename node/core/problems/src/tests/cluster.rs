@@ -234,3 +234,20 @@ fn a_clean_exit_is_a_problem_if_it_leaves_a_port_unserved() {
         serde_json::from_value(json!({"Ports": [{"TargetPort": 80}]})).unwrap();
     assert_eq!(scene.codes(5), "failed");
 }
+
+#[test]
+fn a_reboot_is_one_notice_until_it_takes_too_long() {
+    let mut scene = Scene::new(&[]);
+    scene.voters = vec![("n".into(), false), ("a".into(), true), ("b".into(), true)];
+    scene.report.status.warnings = vec!["no reply on the data path from node a (…".into()];
+    scene.node.status.since = Time::ZERO.after(Duration::from_secs(40));
+    assert_eq!(scene.codes(5), "");
+    assert_eq!(
+        scene.codes(20),
+        "quorum-at-risk manager-unreachable daemon-warning"
+    );
+    scene.node.status.state = NodeState::Down;
+    scene.node.status.message = shoal_node_core_cluster::liveness::SHUT_DOWN.into();
+    assert_eq!(scene.codes(299), "node-shut-down");
+    assert_eq!(scene.codes(300), "quorum-at-risk node-down daemon-warning");
+}

@@ -88,6 +88,7 @@ fn a_sources_record_decides_its_problem() {
         let backups = Backups {
             targets: vec![Arc::new(target)],
             sources: vec![Arc::new(patched::<Source>(good, patch).into())],
+            ..Backups::default()
         };
         assert_eq!(summary(backups.problems(None, NOW)), expected);
     }

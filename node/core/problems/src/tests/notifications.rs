@@ -54,7 +54,7 @@ fn failing(count: usize) -> ProblemList {
     };
     ProblemList {
         problems: (0..count).map(problem).collect(),
-        unchecked: Vec::new(),
+        ..ProblemList::default()
     }
 }
 
@@ -168,4 +168,18 @@ fn names_stay_text_within_each_size_limit() {
         ntfy.headers
             .contains(&("x-title", "Shoal: 100 new problems".into()))
     );
+}
+
+#[test]
+fn removing_a_lost_manager_does_not_resolve_the_quorums_risk() {
+    let with_managers = |count| ProblemList {
+        advice: Vec::from_iter(crate::advice::of_managers(&Default::default(), count)),
+        ..ProblemList::default()
+    };
+    let (mut channel, mut at_risk) = (Channel::default(), failing(1));
+    assert!(channel.watch(&with_managers(2), 600).is_empty());
+    at_risk.problems[0].code = "quorum-at-risk".into();
+    channel.watch(&at_risk, 30);
+    assert_eq!(channel.watch(&with_managers(2), 600), [(1, 0)]);
+    assert_eq!(channel.watch(&with_managers(4), 30), [(1, 0), (0, 1)]);
 }

@@ -3,7 +3,7 @@
 use crate::clients::*;
 use crate::proxy::*;
 use crate::tasks::{bound, scripted, task, task_on};
-use shoal_node_ingress_protocol::Backend;
+use shoal_node_ingress_protocol::{Backend, Request};
 
 fn post() -> String {
     head("POST", "/", "Content-Length: 2\n") + "hi"
@@ -106,4 +106,46 @@ async fn a_removed_service_holds_requests_briefly_for_a_successor() {
     proxy.set_host(name, None).await;
     has(&ask(&mut stream, get).await, &[" 404 "]);
     assert!(proxy.tls(name, "http/1.1").await.is_err());
+}
+
+#[tokio::test]
+async fn lasting_failures_are_reported_until_the_task_recovers() {
+    let mut proxy = Proxy::start(&[]).await;
+    let ((socket, refusing), (deaf, silent)) = (bound(), bound());
+    let _deaf = deaf.listen(16).unwrap();
+    let mut visitors = Vec::new();
+    for (name, address) in [
+        ("long-poll", Some(task("web"))),
+        ("refused", Some(refusing)),
+        ("silent", Some(silent)),
+        (
+            "broken",
+            Some(scripted(&["HTTP/1.1 200 OK\nContent-Length: 9\n\ncut"])),
+        ),
+        (
+            "server-error",
+            Some(scripted(&["HTTP/1.1 500 Oops\nContent-Length: 0\n\n"])),
+        ),
+        ("empty", None),
+    ] {
+        proxy.set_host(name, host(false, &[("/", name)])).await;
+        proxy
+            .set_backend(name, address.and_then(|address| backend(name, address)))
+            .await;
+        for _ in 0..2 {
+            visitors.push(open(proxy.http, &format!("GET /never HTTP/1.1\nHost: {name}\n\n")).await);
+        }
+    }
+    let mut status = async || proxy.call(Request::Status).await;
+    until(async || status().await.failing.contains_key("refused")).await;
+    visitors.drain(2..4);
+    until(async || status().await.failing.len() >= 4 && !status().await.unserved.is_empty()).await;
+    let found = status().await;
+    assert!(
+        found.failing.iter().all(|(task, cause)| task == cause),
+        "{found:?}"
+    );
+    assert_eq!(found.unserved, ["empty".to_owned()].into());
+    task_on(socket, "late");
+    until(async || !status().await.failing.contains_key("refused")).await;
 }

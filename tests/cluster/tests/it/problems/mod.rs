@@ -3,7 +3,9 @@
 
 mod copies;
 mod faults;
+mod nodes;
 mod receiver;
+mod routes;
 
 use crate::across_nodes::{LIMIT, has, ok, words};
 use crate::conditions::{Mounted, await_text};

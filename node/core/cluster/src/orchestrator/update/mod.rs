@@ -5,6 +5,7 @@
 //! after), it occupies one of `parallelism` lanes. Scaling during an update changes the set of slots and nothing else.
 
 mod blocked;
+mod closed_port;
 mod deadline;
 mod failures;
 mod fetches;
@@ -26,7 +27,7 @@ use crate::node_loss;
 use crate::step::earliest;
 use crate::task::{self, is_over, shut_down};
 use fetches::Fetches;
-use policy::UpdatePolicy;
+use policy::{FailureAction, UpdatePolicy};
 use shoal_node_core_host::task::addresses::has_fixed;
 use shoal_raft_objects::{NodeId, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
@@ -53,7 +54,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         return None;
     }
     let service = &*current(scene, service);
-    let policy = UpdatePolicy::of(service);
+    let mut policy = UpdatePolicy::of(service);
     let mut progress = Progress::default();
     let (mut dirty, mut refused) = (Vec::new(), Vec::new());
     for slot in slots {
@@ -73,7 +74,15 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     }
     if let Some(task) = progress.overdue.take().filter(|_| is_under_way(service)) {
         // Neither the ratio nor "continue" applies: going on would stop running tasks for others that cannot start.
-        let cause = Cause::Deadline(deadline::explain(scene.draft.state(), service, &task));
+        let state = scene.draft.state();
+        let cause = if closed_port::is_waiting(&task) {
+            if closed_port::rolls_back(state, service, &task) {
+                policy.on_failure = FailureAction::Rollback;
+            }
+            Cause::Deadline(format!("task {}: {}", task.id, task.status.err))
+        } else {
+            Cause::Deadline(deadline::explain(state, service, &task))
+        };
         stop(scene, service, &policy, cause);
         return None;
     }
@@ -179,7 +188,10 @@ impl Progress {
         if !runs || self.awaits(new.meta.entered.after(policy.delay), now) {
             self.busy_lanes += 1;
         }
-        if !runs && deadline::overdue_at(service, slot, &new).is_some_and(|at| !self.awaits(at, now)) {
+        if !runs
+            && (closed_port::is_overdue(service, &new)
+                || deadline::overdue_at(service, slot, &new).is_some_and(|at| !self.awaits(at, now)))
+        {
             self.overdue.get_or_insert(new);
         }
     }

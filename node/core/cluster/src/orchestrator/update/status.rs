@@ -2,6 +2,7 @@
 
 use super::policy::FailureAction;
 use crate::orchestrator::Scene;
+use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, ServiceSpec, TaskId, Time, UpdateStatus};
 
@@ -99,6 +100,8 @@ pub(super) fn stop(service: &mut Service, action: FailureAction, cause: Cause, w
     let helps = |previous: &mut ServiceSpec| {
         previous.task_template != service.spec.task_template
             || previous.endpoint_spec != service.spec.endpoint_spec
+            || previous.labels.get(HTTP_PORT) != service.spec.labels.get(HTTP_PORT)
+            || previous.labels.contains_key(HTTP_HOST) != service.spec.labels.contains_key(HTTP_HOST)
     };
     if status.state == UpdateState::RollbackStarted {
         // A rollback is never rolled back.

@@ -1,0 +1,72 @@
+//! Finds the nodes that cannot run backups, for `backup target ls` and the list of problems.
+
+use crate::Scheduler;
+use futures_util::{StreamExt, stream};
+use shoal_api_backend::ClusterNode;
+use shoal_api_types::backup::{Job, JobError, Operation, Repository};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUESTS_MAX: usize = 64;
+/// For nodes that are new, have returned or have failed.
+const INTERVAL: Duration = Duration::from_secs(10);
+const INTERVAL_PER_NODE: Duration = Duration::from_millis(100);
+/// Each check starts restic, so a node that has passed is checked less often.
+const PASSED_INTERVALS: u32 = 6;
+
+/// The time and the error of each node's last check, by its id.
+pub(crate) type Checks = BTreeMap<String, (Instant, Option<JobError>)>;
+
+impl Scheduler {
+    /// The errors of the last checks, by node id. Only a leader or a single host has any.
+    pub async fn unfit_nodes(&self) -> BTreeMap<String, JobError> {
+        let (is_current, checks) = (self.has_work(), self.checks.lock().await);
+        let errors = checks
+            .iter()
+            .filter_map(|(id, (_, error))| Some((id.clone(), error.clone()?)));
+        errors.filter(|_| is_current).collect()
+    }
+
+    pub(crate) async fn keep_checking_nodes(&self) {
+        loop {
+            let mut nodes = self.nodes();
+            let interval = INTERVAL.max(INTERVAL_PER_NODE * nodes.len() as u32);
+            let up: BTreeSet<_> = nodes
+                .iter()
+                .filter(|node| !node.down)
+                .map(|node| node.id.clone())
+                .collect();
+            let mut checks = self.checks.lock().await;
+            checks.retain(|id, _| up.contains(id));
+            nodes.retain(|node| !matches!(checks.get(&node.id), Some((at, None)) if at.elapsed() < interval * PASSED_INTERVALS));
+            drop(checks);
+            self.check_nodes(nodes).await;
+            sleep(interval).await;
+        }
+    }
+
+    /// Returns a warning for each node that is up and fails.
+    pub(crate) async fn check_nodes(&self, nodes: Vec<ClusterNode>) -> Vec<String> {
+        let requests = stream::iter(nodes).map(|node| self.check_node(node));
+        let warnings: Vec<_> = requests.buffered(REQUESTS_MAX).collect().await;
+        warnings.into_iter().flatten().collect()
+    }
+
+    async fn check_node(&self, node: ClusterNode) -> Option<String> {
+        let job = (!node.down).then(|| Job {
+            repository: Repository::default(),
+            operation: Operation::Version,
+        })?;
+        let error = timeout(VERSION_TIMEOUT, self.jobs.run_on(&node.id, job))
+            .await
+            .ok()?
+            .err();
+        self.checks
+            .lock()
+            .await
+            .insert(node.id, (Instant::now(), error.clone()));
+        Some(format!("{} cannot run backups: {}", node.name, error?))
+    }
+}

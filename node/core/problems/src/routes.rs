@@ -1,0 +1,131 @@
+//! The routes that the nodes' proxies see failing: one problem for each service.
+
+use crate::codes::*;
+use shoal_api_types::problems::{Problem, ProblemKind, ProxyFindings};
+use shoal_api_types::swarm::ModeKind;
+use shoal_node_core_cluster::http;
+use shoal_raft_objects::ingress_entry::{BackendEntry, BackendState};
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{Now, Service};
+use shoal_raft_store::State;
+use std::time::Duration;
+
+/// For a service that was stopped, and whose visitors have found no task since then.
+const START_TIME: Duration = Duration::from_secs(20);
+
+/// `proxies` has the name of each one's node.
+pub(crate) fn problems(state: &State, proxies: &[(&str, &ProxyFindings)], now: Now) -> Vec<Problem> {
+    let mut proxies = proxies.to_vec();
+    proxies.retain(|(_, seen)| !seen.failing.is_empty() || !seen.unserved.is_empty());
+    let services = state.services().iter().filter(|_| !proxies.is_empty());
+    services
+        .filter_map(|service| of_service(state, service, &proxies, now))
+        .collect()
+}
+
+fn of_service(
+    state: &State,
+    service: &Service,
+    proxies: &[(&str, &ProxyFindings)],
+    now: Now,
+) -> Option<Problem> {
+    let route = service.http.as_ref()?;
+    if service.stopped || matches!(service.spec.mode.kind(), ModeKind::Replicated { replicas: 0 }) {
+        return None;
+    }
+    let backends = state
+        .tasks_of_service(&service.id)
+        .filter_map(|task| http::backend(state, task));
+    let mut backends: Vec<_> = backends
+        .filter(|own| own.state != BackendState::Draining)
+        .collect();
+    if backends.iter().any(|own| own.state == BackendState::Ready) {
+        backends.retain(|own| own.state == BackendState::Ready);
+    }
+    let all = proxies.iter().filter_map(|(node, seen)| {
+        let found = match backends.is_empty() {
+            true => no_task(service, seen, now),
+            false => failing_tasks(state, service, &backends, seen),
+        };
+        Some((*node, found?))
+    });
+    let all: Vec<_> = all.collect();
+    let others = match all.len() {
+        0 | 1 => String::new(),
+        count => format!(" and {} more", count - 1),
+    };
+    let (node, found) = all
+        .into_iter()
+        .min_by_key(|(node, found)| (found.severity, *node))?;
+    let (host, path) = (route.hosts.first()?, route.path.trim_end_matches('/'));
+    Some(Problem {
+        id: format!("ingress/{}/{}", service.id, found.code),
+        kind: ProblemKind::Service,
+        name: service.spec.name.clone(),
+        object_id: service.id.to_string(),
+        stack: http::stack(&service.spec).into(),
+        node: node.into(),
+        reason: format!(
+            "{host}{path}, through the proxy on {node}{others}: {}",
+            found.reason
+        ),
+        ..found
+    })
+}
+
+fn no_task(service: &Service, seen: &ProxyFindings, now: Now) -> Option<Problem> {
+    let update = service.update_status.as_ref().map(|status| status.state);
+    let is_starting = now.clock.since(service.meta.changed) < START_TIME
+        && matches!(
+            update,
+            None | Some(UpdateState::Completed | UpdateState::RollbackCompleted)
+        );
+    (seen.unserved.contains(&service.spec.name) && !is_starting).then(|| Problem {
+        hint: format!("shoal service explain {}", service.spec.name),
+        ..ROUTE_FAILING.because("no task is ready")
+    })
+}
+
+fn failing_tasks(
+    state: &State,
+    service: &Service,
+    backends: &[BackendEntry],
+    seen: &ProxyFindings,
+) -> Option<Problem> {
+    let failing = backends
+        .iter()
+        .filter_map(|own| Some((own, seen.failing.get(own.task.as_str())?.as_str())));
+    let failing: Vec<_> = failing.collect();
+    // A request that cannot connect goes to another task.
+    let is_retried = |cause: &str| matches!(cause, "refused" | "unreachable");
+    let (backend, cause) = *failing.iter().min_by_key(|(_, cause)| is_retried(cause))?;
+    let (name, port) = (&service.spec.name, backend.address.port());
+    let logs = format!("shoal service logs --tail 50 {name}");
+    let (what, hint) = match cause {
+        "refused" => (
+            "refuses connections",
+            format!("{logs}; to restart it: shoal service update --force {name}"),
+        ),
+        "unreachable" => ("cannot be reached", "shoal network doctor".into()),
+        "silent" => (
+            "does not respond",
+            format!("{logs}; if the application works: shoal network doctor"),
+        ),
+        "broken" => (
+            "sends invalid or incomplete responses",
+            format!("{logs}; check that port {port} serves HTTP without TLS"),
+        ),
+        "server-error" => ("responds only with errors (5xx)", logs),
+        _ => ("fails", logs),
+    };
+    let node = state.node(&backend.node)?.display_name();
+    let mut reason = format!("port {port} of the task on {node} {what}");
+    if backends.len() > 1 {
+        reason += &format!(" ({} of {} tasks fail)", failing.len(), backends.len());
+    }
+    let code = ROUTE_FAILING.error_if(failing.len() == backends.len() || !is_retried(cause));
+    Some(Problem {
+        hint,
+        ..code.because(reason)
+    })
+}
