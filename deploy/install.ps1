@@ -103,5 +103,6 @@ param([string]$From, [string]$Prefix)
     }
     if ([Environment]::OSVersion.Platform -eq 'Win32NT') { Add-UserPath $bin }
     Write-Host "Installed shoal.exe in $bin."
+    Write-Host "This package has no Docker Compose, which 'shoal stack deploy' needs. If you have none: winget install Docker.DockerCompose"
     Write-Host "Next: 'shoal swarm up HOST...' turns servers into a cluster, and 'shoal machine start' runs a local engine."
 }

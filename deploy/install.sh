@@ -12,7 +12,7 @@ Usage: install.sh [--from URL|FOLDER] [--client] [--prefix FOLDER]
 
   --from    the release (default: SHOAL_RELEASE_URL, this script's folder, or the URL at which it was published)
   --client  install only the shoal command; this is the default on macOS
-  --prefix  copy the programs to FOLDER/bin, and set up no service (default without root: ~/.local)
+  --prefix  copy the programs to FOLDER/bin, and change nothing else (default without root: ~/.local, which is added to PATH)
 
 As root on Linux, it installs the distribution's package and starts the daemon.
 END
@@ -130,8 +130,10 @@ install_programs() {
     unpack shoald
     rm -f "$staged/bin/shoal-switch" "$staged/bin/shoald-rootless"
   fi
+  # Older releases lack it.
+  mkdir -p "$staged/libexec"
   # A rename leaves running programs intact.
-  (cd "$staged" && find bin share -type f) | while read -r path; do
+  (cd "$staged" && find libexec bin share -type f) | while read -r path; do
     [ -d "$prefix/${path%/*}" ] || mkdir -p "$prefix/${path%/*}"
     mv -f "$staged/$path" "$prefix/$path"
   done
@@ -143,6 +145,35 @@ apt_get() {
     -o Acquire::Retries=0 -o Acquire::http::Timeout=15 --no-remove "$@"
 }
 
+# A new server often runs an update of its own, and apt's timeout does not cover the lock of the lists.
+apt_update() {
+  for attempt in $(seq 300); do
+    if output=$(LC_ALL=C apt_get update 2>&1); then break; fi
+    case $output in *'Could not get lock'*) ;; *) break ;; esac
+    [ "$attempt" != 1 ] || echo "waiting for another apt-get update"
+    sleep 2
+  done
+  [ -z "$output" ] || printf '%s\n' "$output"
+}
+
+# omitted apt-get|dnf: prints the recommended packages that are not installed.
+omitted() {
+  if [ "$1" = apt-get ]; then
+    for wanted in $(dpkg-query -W -f '${Recommends}' shoal | tr -d ,); do
+      [ "$(dpkg-query -W -f '${db:Status-Status}' "$wanted" 2>/dev/null)" = installed ] || printf ' %s' "$wanted"
+    done
+  else
+    rpm -q --recommends shoal | tr -d '()' | while read -r wanted _ condition; do
+      if rpm -q --quiet "${condition:-shoal}" && ! rpm -q --quiet "$wanted"; then printf ' %s' "$wanted"; fi
+    done
+  fi
+}
+
+report_omitted() {
+  missing=$(omitted "$1")
+  [ -z "$missing" ] || echo "Warning: recommended packages were not installed; once the host reaches its mirror, run: $1 install$missing"
+}
+
 # Keeps the format of an earlier installation. A host without a package mirror gets no recommended packages.
 install_service() {
   deb="shoal_.*_$arch\.deb" rpm="shoal-.*\.$rpm_arch\.rpm" prefix=/usr
@@ -151,11 +182,12 @@ install_service() {
     fetch "$deb" "Debian package"
     # apt reads the file as its own user.
     chmod a+rX "$scratch" "$file"
-    have shoald || apt_get update || true
-    apt_get install "$file" || apt_get install --no-install-recommends "$file"
+    have shoald || apt_update
+    { apt_get install "$file" || apt_get install --no-install-recommends "$file"; } && report_omitted apt-get
   elif [ $prefix = /usr ] && have dnf && listed "$rpm" >/dev/null; then
     fetch "$rpm" rpm
-    { ! have shoald && dnf -y install "$file"; } || rpm --upgrade --replacepkgs "$file"
+    # The package has a verified checksum instead of the signature that newer versions of rpm demand.
+    { { ! have shoald && dnf -y install "$file"; } || rpm --upgrade --replacepkgs --nosignature "$file"; } && report_omitted dnf
   else
     [ ! -e /usr/bin/shoald ] || die "Shoal was installed as a package, but SHA256SUMS of $from lists none for this host"
     prefix=/usr/local
@@ -165,13 +197,40 @@ install_service() {
   fi || die "could not install $name: fix the error above, and run this script again"
 }
 
+# A script cannot change its caller's PATH. A link in a folder of PATH works at once, and the shell's profile in new terminals.
+# shellcheck disable=SC2016 # the user's shell expands these
+add_to_path() {
+  for folder in "$HOME/bin" /usr/local/bin /opt/homebrew/bin; do
+    case :$PATH: in *":$folder:"*) if ! have shoal && ln -s "$prefix/bin/shoal" "$folder/shoal" 2>/dev/null; then
+      echo "Linked it as $folder/shoal."
+      return
+    fi ;; esac
+  done
+  line='export PATH="$HOME/.local/bin:$PATH"' profile=$HOME/.profile
+  case $system:${SHELL:-} in
+  */zsh) profile=${ZDOTDIR:-$HOME}/.zshrc ;;
+  */fish) profile=${XDG_CONFIG_HOME:-$HOME/.config}/fish/conf.d/shoal.fish ;;
+  linux:*/bash) profile=$HOME/.bashrc ;;
+  */bash) [ ! -e "$HOME/.bash_profile" ] || profile=$HOME/.bash_profile ;;
+  *: | */sh | */dash | */ksh) ;;
+  *) return 1 ;;
+  esac
+  grep -qsxF "$line" "$profile" || { mkdir -p "${profile%/*}" && printf '\n# Added by the installer of Shoal.\n%s\n' "$line" >>"$profile"; } || return
+  echo "$profile adds that folder to PATH. Open a new terminal, or run: $line"
+}
+
 report() {
   version=$("$prefix/bin/shoal" --version)
   echo "Installed $version, in $prefix/bin."
-  case :$PATH: in
-  *":$prefix/bin:"*) cmp -s "$(command -v shoal)" "$prefix/bin/shoal" || echo "Warning: $(command -v shoal) comes first in PATH." ;;
-  *) echo "Add this line to your shell's profile: export PATH=\"$prefix/bin:\$PATH\"" ;;
+  cmp -s "$(command -v shoal)" "$prefix/bin/shoal" || case :$PATH: in
+  *":$prefix/bin:"*) echo "Warning: $(command -v shoal) comes first in PATH." ;;
+  *) { [ $in_home = yes ] && add_to_path; } || echo "Add this line to your shell's profile: export PATH=\"$prefix/bin:\$PATH\"" ;;
   esac
+  if [ ! -x "$prefix/libexec/shoal/docker-compose" ]; then
+    echo "This package has no Docker Compose: 'shoal stack deploy' needs your own, version 2 or later."
+    [ $system != darwin ] || echo "To install it: brew install docker-compose"
+  fi
+  [ $client = yes ] || [ -x "$prefix/libexec/shoal/restic" ] || echo "This package has no restic: backups need restic 0.17.1 or later in the daemon's PATH."
   if [ $client = yes ]; then
     echo "Next: 'shoal swarm up HOST...' turns servers into a cluster, and 'shoal machine start' runs a local engine."
   elif [ "$service" = no ]; then
@@ -191,12 +250,12 @@ main() {
   detect_host
   umask 022
   PATH=$PATH:/usr/sbin:/sbin
-  archive="shoal-[0-9].*-linux-$arch\.tar\.gz" staged='' service=no
+  archive="shoal-[0-9].*-linux-$arch\.tar\.gz" staged='' service=no in_home=no
   scratch=$(mktemp -d)
   trap 'rm -rf "$scratch" ${staged:+"$staged"}' EXIT
   trap 'exit 130' INT TERM HUP
   download SHA256SUMS
-  [ "$(id -u)" = 0 ] || prefix=${prefix:-$HOME/.local}
+  [ "$(id -u)" = 0 ] || [ -n "$prefix" ] || prefix=$HOME/.local in_home=yes
   if [ -z "$prefix" ] && [ $client = no ]; then
     service=yes
     install_service

@@ -60,6 +60,8 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends g++-aarch64-linux-gnu
       - run: rustup target add aarch64-unknown-linux-gnu
+      - name: Fetch restic and Compose, which a published release must have
+        run: for name in restic docker-compose; do for arch in amd64 arm64; do deploy/bundle "$name" "linux-$arch"; done; done
       - run: SHOAL_CLIENTS=target/clients deploy/package
       - uses: actions/upload-artifact@v7
         with:

@@ -28,7 +28,7 @@ installed_version() { dpkg-query -W -f '${db:Status-Status} ${Version}\n' shoal 
 apt_install() { apt-get -qq -o DPkg::Lock::Timeout=600 install --no-install-recommends "$@" >/dev/null; }
 
 install_packages() {
-  set -- ca-certificates git iproute2 nftables restic qemu-user qemu-user-binfmt
+  set -- ca-certificates git iproute2 nftables qemu-user qemu-user-binfmt
   [ "$(dpkg-query -W -f '${db:Status-Status}\n' "$@" 2>/dev/null | grep -cx installed)" != $# ] || return 0
   # Only the emulators for platforms that images are published for.
   {

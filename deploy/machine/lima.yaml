@@ -13,7 +13,8 @@ containerd:
 mounts:
 - location: "~"
   writable: true
-mountInotify: true
+# Lima would watch the whole home directory, and set the times of every file that changes there.
+mountInotify: false
 # The data root, which outlasts the instance. Lima formats a disk on which it does not find the label lima-NAME, and ext4
 # truncates labels, so with a name of over 11 characters it would do that at every boot.
 additionalDisks:

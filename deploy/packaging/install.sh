@@ -35,6 +35,7 @@ add() {
   mkdir -p "$own" /etc/shoal
   : >"$own/files.new"
   for file in bin/*; do put 755 "$file" "$prefix/$file"; done
+  [ ! -d libexec ] || find libexec -type f | while read -r file; do put 755 "$file" "$prefix/$file"; done
   find lib share -type f | while read -r file; do put 644 "$file" "$prefix/$file"; done
   put 755 install.sh "$own/install.sh"
   if with_systemd; then
@@ -74,7 +75,7 @@ remove() {
   report_switch
   xargs rm -f <"$own/files"
   rm -rf "$own" "$prefix/share/doc/shoal"
-  rmdir "$units/system.slice.d" "$prefix/lib/systemd/system/docker.service.d" 2>/dev/null || true
+  rmdir "$prefix/libexec/shoal" "$units/system.slice.d" "$prefix/lib/systemd/system/docker.service.d" 2>/dev/null || true
   if with_systemd; then systemctl daemon-reload; fi
   echo "Images, containers, volumes and the cluster's state stay in /var/lib/shoal, settings in /etc/shoal."
   if grep -qsx shoal-shim /proc/[0-9]*/comm; then

@@ -9,10 +9,9 @@ Name: shoal
 Version: %{shoal_version}
 Release: 1
 Summary: Docker-compatible container engine with clustering built in
-License: Apache-2.0
+License: Apache-2.0 AND BSD-2-Clause
 Requires(post): /usr/sbin/groupadd
 Recommends: ca-certificates
-Recommends: restic
 Recommends: passt
 Recommends: (container-selinux if selinux-policy)
 Conflicts: podman-docker
@@ -46,6 +45,7 @@ END
 %dir /etc/shoal
 /usr/bin/*
 /usr/lib/systemd/system/*
+/usr/libexec/shoal
 /usr/share/shoal
 /usr/share/doc/shoal
 /usr/share/man/man?/*

@@ -45,6 +45,7 @@ step_dashboard() { tests/dashboard/run source; }
 
 step_scripts() {
   tests/install-scripts
+  tests/packages
   tests/runner/self-test
   python3 -B -m unittest discover --quiet -s tests/runner
 }

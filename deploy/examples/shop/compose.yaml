@@ -25,6 +25,9 @@ services:
       POSTGRES_PASSWORD_FILE: /run/secrets/db_password
     secrets: [db_password]
     volumes: [data:/var/lib/postgresql/data]
+    # Backed up each night after `shoal backup target add offsite ...`. Until then, `shoal status` reports the missing target.
+    labels:
+      shoal.backup: offsite
     healthcheck:
       test: pg_isready -h 127.0.0.1 -U postgres
       interval: 2s

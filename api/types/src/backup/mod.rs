@@ -3,6 +3,7 @@
 mod job;
 mod recover;
 mod requests;
+pub mod restic;
 mod source;
 mod target;
 

@@ -14,7 +14,7 @@ use shoal_api_types::backup::{RecoverRequest, Recovered, Secret};
 use shoal_api_types::swarm::InitRequest;
 
 const HELP: &str = "\
-Run it on an empty host that has restic. It restores the services, networks, secrets and configs, and the
+Run it on an empty host. It restores the services, networks, secrets and configs, and the
 images and project files that no registry has. Services with backups wait for their volumes; others start at once,
 unless the availability is pause. Nothing is written to the target until `shoal backup resume`.
 Repeat the command if it is interrupted.

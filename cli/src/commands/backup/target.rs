@@ -18,7 +18,7 @@ use std::path::Path;
 
 const ADD_HELP: &str = "\
 URL is s3://BUCKET/PREFIX for Amazon S3, s3:https://HOST/BUCKET/PREFIX for other S3 servers, or a directory that
-shows the same files on all nodes. Every node needs the restic program.
+shows the same files on all nodes.
 
 The key file holds the recovery key, which encrypts the backups. Keep a copy outside the cluster: nothing can be
 recovered without it. A target that already has backups needs their key, and starts paused.

@@ -2,11 +2,11 @@
 
 use crate::Result;
 use crate::diagnosis::{Diagnosis, NO_REPOSITORY};
-use crate::program::HOW_TO_INSTALL;
 use crate::watchdog::Watchdog;
 use bytes::{Bytes, BytesMut};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{self, Pid, PidfdFlags, Signal};
+use shoal_api_types::backup::restic::HOW_TO_INSTALL;
 use shoal_api_types::backup::{FailureKind, JobError};
 use std::io::{self, ErrorKind, Read};
 use std::os::fd::OwnedFd;

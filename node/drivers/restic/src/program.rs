@@ -2,6 +2,7 @@
 
 use crate::Result;
 use crate::process::{Process, local};
+use shoal_api_types::backup::restic::{bundled_with, check_version};
 use shoal_api_types::backup::{FailureKind, JobError};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -9,14 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// The first release with exit codes for a missing repository, a lock and a wrong password.
-const OLDEST: [u32; 3] = [0, 17, 1];
-pub(crate) const HOW_TO_INSTALL: &str = "install restic 0.17.1 or later in the daemon's PATH, from your distribution or \
-    https://github.com/restic/restic/releases";
-
 #[derive(Clone)]
 pub struct Restic {
-    pub program: PathBuf,
+    bundled: Option<PathBuf>,
+    /// Runs if the release has no restic of its own.
+    fallback: PathBuf,
     /// For caches and temporary files. The caller empties it at each start.
     pub tmp: PathBuf,
     /// The values of `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
@@ -28,7 +26,8 @@ pub struct Restic {
 impl Restic {
     pub fn new(tmp: PathBuf, proxies: [String; 3]) -> Self {
         Self {
-            program: "restic".into(),
+            bundled: std::env::current_exe().ok().and_then(|own| bundled_with(&own)),
+            fallback: "restic".into(),
             tmp,
             proxies,
             stall_timeout: Duration::from_secs(90),
@@ -42,6 +41,7 @@ impl Restic {
         let process = Process::start(command, None, self.stall_timeout).await?;
         let output = process.finish().await?.output;
         check_version(&String::from_utf8_lossy(&output))
+            .map_err(|why| JobError::new(FailureKind::Restic, why))
     }
 
     /// A private directory, which is deleted when dropped.
@@ -53,7 +53,8 @@ impl Restic {
     }
 
     pub(crate) fn command(&self) -> Command {
-        let mut command = Command::new(&self.program);
+        let bundled = self.bundled.as_ref().filter(|path| path.exists());
+        let mut command = Command::new(bundled.unwrap_or(&self.fallback));
         command.env_clear().current_dir("/").stdin(Stdio::null());
         for name in ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"] {
             command.envs(std::env::var_os(name).map(|value| (name, value)));
@@ -69,30 +70,10 @@ impl Restic {
     }
 }
 
-pub(crate) fn is_at_least(version: &str, oldest: [u32; 3]) -> bool {
-    version
-        .split(|c: char| !c.is_ascii_digit())
-        .map_while(|number| number.parse::<u32>().ok())
-        .ge(oldest)
-}
-
-fn check_version(output: &str) -> Result<String> {
-    let word = output
-        .strip_prefix("restic ")
-        .and_then(|rest| rest.split_whitespace().next());
-    let version: String = word.unwrap_or("of an unknown version").chars().take(40).collect();
-    match is_at_least(&version, OLDEST) {
-        true => Ok(version),
-        false => Err(JobError::new(
-            FailureKind::Restic,
-            format!("restic {version} is too old: {HOW_TO_INSTALL}"),
-        )),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_api_types::backup::restic::HOW_TO_INSTALL;
 
     #[test]
     fn versions_are_compared_by_number() {
@@ -112,11 +93,24 @@ mod tests {
         });
     }
 
+    #[test]
+    fn the_bundled_program_comes_before_the_path() {
+        let prefix = tempfile::tempdir().unwrap();
+        let mut restic = Restic::new(prefix.path().into(), Default::default());
+        // The kernel's name for a program that an upgrade has replaced.
+        restic.bundled = bundled_with(&prefix.path().join("bin/shoald (deleted)"));
+        assert_eq!(restic.command().get_program(), "restic");
+        let bundled = prefix.path().join("libexec/shoal/restic");
+        std::fs::create_dir_all(bundled.parent().unwrap()).unwrap();
+        std::fs::write(&bundled, "").unwrap();
+        assert_eq!(restic.command().get_program(), bundled);
+    }
+
     #[tokio::test]
     async fn a_missing_program_says_how_to_get_it() {
         let empty = tempfile::tempdir().unwrap();
         let mut restic = Restic::new(empty.path().into(), Default::default());
-        restic.program = empty.path().join("restic");
+        restic.fallback = empty.path().join("restic");
         let error = restic.version().await.unwrap_err();
         assert!(
             error.kind == FailureKind::Restic && error.message.contains(HOW_TO_INSTALL),

@@ -2,11 +2,11 @@
 
 use crate::diagnosis::{LOCKED, NO_REPOSITORY};
 use crate::process::{Exit, Process, local};
-use crate::program::is_at_least;
 use crate::{Restic, Result, snapshot};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use shoal_api_types::Timestamp;
+use shoal_api_types::backup::restic::is_at_least;
 use shoal_api_types::backup::{CLUSTER_REPOSITORY, FailureKind, JobError, Repository, StoredSnapshot};
 use std::path::Path;
 use std::process::Command;

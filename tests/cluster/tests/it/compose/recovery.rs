@@ -177,11 +177,6 @@ fn the_shop_survives_the_loss_of_all_nodes() {
         &[],
     );
     let shop = shop(&c.hosts[2]);
-    shop.edit(
-        "compose.yaml",
-        "    shm_size:",
-        "    labels: {shoal.backup: offsite}\n    shm_size:",
-    );
     shop.expect(DEPLOY, 0, &[]);
     order(&c.hosts[0]);
     backup(&c.hosts[1], "run", 0, &[]);
