@@ -13,10 +13,11 @@ from pathlib import Path
 import cluster
 import tutorial
 import up
+import up_killed
 import upgrade
 from machine import MEMORY_MIB, Files, Machine, MachineError
 
-THREE_HOSTS = {"cluster": cluster.run, "tutorial": tutorial.run, "up": up.run, "upgrade": upgrade.run}
+THREE_HOSTS = {"cluster": cluster.run, "tutorial": tutorial.run, "up": up.run, "up-killed": up_killed.run, "upgrade": upgrade.run}
 HERE = Path(__file__).parent
 DEFAULT_SUITE = os.environ.get("SHOAL_SUITE", "bookworm")
 

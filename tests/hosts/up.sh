@@ -1,44 +1,54 @@
 # shellcheck shell=bash
-# The steps of up.py, which run on the laptop.
+# The steps of up.py that the laptop's user types. Each `shoal` is an ssh login, and ufw refuses the sixth in 30 s.
 
-read -ra up <<<"shoal swarm up --from release $HOSTS"
+# The client's clock runs as slowly as the servers', so that its timeouts keep their meaning.
+shoal() { env LD_PRELOAD="${LIBFAKETIME:?}" FAKETIME="+0 x${CLOCK_RATE:?}" shoal "$@"; }
 
-# kill_at TEXT COUNT SECONDS: kills the command and its ssh processes, that long after it has printed TEXT that often.
-kill_at() {
-  local pid
-  : >output
-  setsid "${up[@]}" >output 2>&1 &
-  pid=$!
-  until [ "$(grep -c "$1" output)" -ge "$2" ] || ! kill -0 $pid; do sleep 0.02; done
-  sleep "$3"
-  kill -KILL -- -$pid
-  wait $pid 2>/dev/null
-  is "killed at \"$1\"" 137 $? || { cat output; return 1; }
+# visit NODE PATH
+visit() { curl -fsS -m 300 --cacert ~/ingress.pem --connect-to "::10.0.0.$1:" "https://shop.lan$2"; }
+is_served() { [[ $(visit "$1" /) == *" ordered, "* ]]; }
+
+install_client() {
+  fails "the laptop has no Docker" docker --version
+  release/install.sh --client
 }
 
-form_despite_kills() {
-  local n
-  kill_at "copying shoal" 3 0.5 &&
-    kill_at "installing shoal" 3 3 &&
-    kill_at "creating the cluster" 1 0.02 &&
-    kill_at "joining as a manager" 1 0.2 &&
-    kill_at "probing the overlay" 1 0 &&
-    "${up[@]}" || return
-  is "the stock client sees three managers" "Ready Leader Ready Reachable Ready Reachable" \
-    "$(docker --context swarm node ls --format '{{.Status}} {{.ManagerStatus}}' | sort | xargs)"
-  succeeds "the sudo user reaches the daemon" docker -H ssh://admin@node3 version
-  for n in 1 2 3; do
-    is "node$n starts Shoal at boot, and has neither a temporary file nor a logged token" enabled \
-      "$(ssh "root@node$n" 'systemctl is-enabled shoald; ls /var/cache | grep shoal-ssh; journalctl | grep SWMTKN')"
-  done
+swarm_up() { shoal swarm up root@10.0.0.1 root@10.0.0.2 admin@10.0.0.3; }
+
+# The shop's name is private, so its certificate is from the cluster's CA.
+enable_ingress() { shoal ingress enable --acme-directory https://127.0.0.1:1/unused; }
+
+add_target() {
+  AWS_ACCESS_KEY_ID=test-access-key AWS_SECRET_ACCESS_KEY=test-secret-key \
+    shoal backup target add --key-file recovery.key offsite "s3:https://${INTERNET:?}:8443/backups/shop"
 }
 
 deploy_shop() {
+  cd shop || return
+  # This page crosses every path in packets of full size: from the database to the web server, the proxy and the visitor.
+  cat >web/large <<'END'
+#!/bin/sh
+printf 'Content-Type: text/plain\r\n\r\n'
+sql -c "SELECT repeat('x', 99999)"
+END
+  chmod +x web/large
+  POSTGRES_IMAGE=$INTERNET:5000/postgres SHOP_HOST=shop.lan shoal stack deploy
+}
+
+visit_shop() {
   local n
-  mkdir -p .docker/cli-plugins
-  mv docker-compose .docker/cli-plugins
-  # The machines reach no registry.
-  shoal --context swarm load --quiet -i postgres.tar && cd "$REPOSITORY/deploy/examples/shop" || return
-  POSTGRES_IMAGE=shoal-test/postgres shoal --context swarm stack deploy || return
-  for n in 1 2 3; do await "node$n serves the shop" curl -fsS -m 120 "http://192.0.2.$n:8080/"; done
+  shoal ingress ca >ingress.pem || return
+  for n in 1 2 3; do
+    await "node$n serves the shop over HTTPS" is_served $n || return
+    is "and a large page" 100000 "$(visit $n /cgi-bin/large | wc -c)"
+  done
+}
+
+check_backup() {
+  has "the target has a complete snapshot" shop_data "$(shoal backup ls shop_db)"
+  succeeds "the cluster has no problems" shoal status
+}
+
+use_context() {
+  succeeds "the context takes a change without the first server" shoal node update --label-add reached=yes node2
 }

@@ -5,8 +5,7 @@
 # timeout: 2400
 
 . /opt/hosts/selinux.sh
-defer 'rm -rf /srv/se /usr/local/bin/{restic,docker-compose}'
-cp /opt/selinux/{restic,docker-compose} /usr/local/bin
+defer 'rm -rf /srv/se'
 configure '{"selinux-enabled": true, "cri-socket": "/run/cri.sock"}'
 mkdir -p /srv/se/{build,pod,host,backups,app/{conf,seed}}
 cd /srv/se || return
