@@ -184,9 +184,9 @@ part_recovery() {
     cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: backup_jobs::
 }
 
-# Checks that sequences of deploys, drains, moves, restores, prunes and outages on three nodes lose no record (SHOAL_SEQUENCES=40 from
-# SHOAL_SEED=1; SHOAL_ACTIONS=20; SHOAL_SHRINK=20 runs for each failure).
-part_sequences() { cargo_test tests/cluster --ignored long_sequences; }
+# Checks that sequences of deploys, drains, moves, restores, prunes and outages on three nodes lose no record, and that `shoal status`
+# reports a visitor's outages (SHOAL_SEQUENCES=40 from SHOAL_SEED=1; SHOAL_ACTIONS=20; SHOAL_SHRINK=20 runs for each failure).
+part_sequences() { cargo_test tests/cluster --ignored sequences::long_; }
 
 # Checks that crash loops, failed jobs, lost nodes, full disks and a lost quorum reach a webhook within 30 s.
 part_notifications() { cargo_test tests/cluster --ignored problems::faults; }

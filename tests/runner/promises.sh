@@ -11,7 +11,7 @@ promises=(
   'tests/cluster certificates::faults certificates_of_two_minutes when_the_leader_is_killed_during_the_order'
   'tests/sim long_random_runs plane::failover random_outages'
   # Data
-  'tests/cluster points::databases backup_jobs::faults compose::recovery:: rootless_nodes::data long_sequences'
+  'tests/cluster points::databases backup_jobs::faults compose::recovery:: rootless_nodes::data sequences::long_'
   'tests/cluster postgres_in_a_project_folder an_interrupted_deploy_is_finished'
   'tests/sim plane::operators plane::moves'
   'node/drivers/archive clones_keep'

@@ -1,4 +1,4 @@
-//! The records that services have acknowledged, and the two rules: none is lost, and no file has a second writer.
+//! The records that services have acknowledged, and their rules: none is lost or repeated, and no file has a second writer.
 
 use super::Failure;
 use super::project::Role;
@@ -12,6 +12,7 @@ use std::sync::mpsc::{Receiver, channel};
 
 pub const LOST: &str = "acknowledged records are lost";
 const OVERLAP: &str = "a replaced task has written";
+const REPEATED: &str = "a record of the visitor was written twice";
 
 /// The task that wrote each record of a file.
 pub type Records = Vec<String>;
@@ -30,10 +31,16 @@ pub struct Ack {
     pub role: Role,
     pub host: String,
     pub records: Records,
+    /// The number of the last record, if the visitor sent it.
+    visit: Option<u64>,
 }
 
 impl Ack {
     fn parse(line: &str) -> Option<Ack> {
+        let (line, visit) = match line.split_once(" #") {
+            Some((line, number)) => (line, Some(number.parse().ok()?)),
+            None => (line, None),
+        };
         let mut words = line.split(' ');
         let (role, host) = (Role::of(words.next()?)?, words.next()?.to_owned());
         let mut records = Records::new();
@@ -41,7 +48,12 @@ impl Ack {
             let (task, count) = run.split_once(':')?;
             records.resize(records.len() + count.parse::<usize>().ok()?, task.to_owned());
         }
-        (!records.is_empty()).then_some(Ack { role, host, records })
+        (!records.is_empty()).then_some(Ack {
+            role,
+            host,
+            records,
+            visit,
+        })
     }
 
     pub fn task(&self) -> &str {
@@ -80,6 +92,28 @@ impl Pipe {
 impl Drop for Pipe {
     fn drop(&mut self) {
         let _ = self.file.write_all(b"\n");
+    }
+}
+
+/// The visitor's records that tasks have written. From then on, `Log` guards them like all others.
+#[derive(Default)]
+pub struct Visits(BTreeSet<u64>);
+
+impl Visits {
+    /// `acknowledged` are the numbers for which the visitor has received a response.
+    pub fn check(&mut self, acks: &[Ack], acknowledged: &[u64]) -> Result<(), Failure> {
+        let repeated = acks
+            .iter()
+            .filter_map(|ack| ack.visit)
+            .find(|number| !self.0.insert(*number));
+        let unwritten = acknowledged.iter().find(|number| !self.0.contains(number));
+        let (kind, number) = match (repeated, unwritten) {
+            (Some(number), _) => (REPEATED, number),
+            (_, Some(number)) => (LOST, *number),
+            (None, None) => return Ok(()),
+        };
+        let detail = format!("the visitor's record {number}");
+        Err(Failure { kind, detail })
     }
 }
 
@@ -165,6 +199,19 @@ fn summary(records: &[String]) -> String {
         .chunk_by(|a, b| a == b)
         .map(|run| format!("{:.6}:{}", run[0], run.len()));
     runs.collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn an_acknowledged_visit_is_written_exactly_once() {
+    let verdict = |second: &str, acknowledged: &[u64]| {
+        let acks = ["db host1 a:1 #7", second].map(|line| Ack::parse(line).unwrap());
+        Visits::default()
+            .check(&acks, acknowledged)
+            .map_err(|failure| failure.kind)
+    };
+    assert_eq!(verdict("db host1 a:2 #8", &[8]), Ok(()));
+    assert_eq!(verdict("db host1 a:2", &[7, 8]), Err(LOST));
+    assert_eq!(verdict("db host1 a:2 #7", &[]), Err(REPEATED));
 }
 
 #[test]

@@ -1,21 +1,39 @@
-//! Generated sequences of what operators do to a stack with data, on three managers. After each step all acknowledged records are
-//! readable, or the service waits and says why, or the command was refused. At the end all services must run again.
+//! Generated sequences of what an operator does over ssh to a stack with data on three managers, while a visitor writes to it over HTTPS.
+//! All `GUARANTEES` hold after each step. At the end all services must run again, and every node must serve the visitor.
+//!
+//! A new step is an `Action` that `steps.rs` draws, and a line in `Operator::perform`. A new guarantee is a line in `GUARANTEES`.
 //!
 //! `SHOAL_SEED` is the first seed, `SHOAL_SEQUENCES` their number and `SHOAL_ACTIONS` the length of a sequence. A failure is shrunk in at most
 //! `SHOAL_SHRINK` further runs. `SHOAL_ONLY=2,5` then repeats those steps of the seed.
 
+mod command;
+mod laptop;
 mod ledger;
 mod observe;
 mod operator;
 mod project;
 mod protection;
+mod site;
+mod site_faults;
 mod steps;
+mod visitor;
 
+use laptop::Laptop;
 use operator::Operator;
-use project::{Role, Tool};
+use project::{Role, SITE, Tool};
 use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::run_ok;
 use std::time::Instant;
-use steps::Step;
+use steps::{Action, Place, SiteFault, Step};
+
+type Guarantee = fn(&mut Operator<'_>) -> Result<(), Failure>;
+
+const GUARANTEES: &[Guarantee] = &[
+    // All acknowledged records are readable, or the service waits and says why.
+    |operator| operator.settle(true),
+    // The visitor is served, or `shoal status` names a problem.
+    |operator| operator.check_site(),
+];
 
 #[derive(Debug)]
 struct Failure {
@@ -36,27 +54,27 @@ type Sequence = Vec<(usize, Step)>;
 /// Keeps one cluster until a sequence fails.
 #[derive(Default)]
 struct Runner {
-    cluster: Option<Cluster>,
+    cluster: Option<(Laptop, Cluster)>,
     runs: usize,
 }
 
 impl Runner {
-    /// A failure drops the steps that were not reached.
-    fn run(&mut self, seed: u64, sequence: &mut Sequence) -> Result<(), Failure> {
+    /// Returns the faults that `shoal status` had to report. A failure drops the steps that were not reached.
+    fn run(&mut self, seed: u64, sequence: &mut Sequence) -> Result<Vec<SiteFault>, Failure> {
         self.runs += 1;
-        let cluster = self
-            .cluster
-            .get_or_insert_with(|| Cluster::form_with_tool(3, 0, shoal_tests_harness::Tool::Restic));
-        let mut operator = Operator::new(cluster, format!("s{}", self.runs), seed % 2 == 1);
+        let (laptop, cluster) = self.cluster.get_or_insert_with(form_cluster);
+        let mut operator = Operator::new(cluster, laptop, format!("s{}", self.runs), seed % 2 == 1);
         operator.project.has_backups = steps::is_protected(seed);
         operator.project.has_standby = steps::is_protected(seed);
-        let result = play(&mut operator, sequence);
+        let result = play(&mut operator, sequence).map(|()| operator.reported.clone());
         if result.is_err() {
+            let _ = operator.run(Tool::Shoal, "status");
             let _ = operator.run(Tool::Shoal, "volume where");
             let _ = operator.run(
                 Tool::Docker,
                 &format!("stack ps --no-trunc {}", operator.project.stack),
             );
+            drop(operator);
             self.cluster = None;
         }
         result
@@ -80,17 +98,31 @@ impl Runner {
     }
 }
 
+fn form_cluster() -> (Laptop, Cluster) {
+    let mut cluster = Cluster::form_with_tool(3, 0, shoal_tests_harness::Tool::Restic);
+    let laptop = Laptop::connect(&mut cluster);
+    // Nothing listens there: the site's name needs no external CA.
+    let enable = "ingress enable --acme-directory https://127.0.0.1:14000/dir";
+    run_ok(&mut laptop.client(Tool::Shoal, 0, enable));
+    (laptop, cluster)
+}
+
+fn check_guarantees(operator: &mut Operator<'_>) -> Result<(), Failure> {
+    GUARANTEES.iter().try_for_each(|check| check(operator))
+}
+
 fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<(), Failure> {
     if operator.project.has_backups {
         operator.add_backup_target()?;
     }
     deploy_all(operator)?;
+    operator.await_no_problems()?;
     for (done, (position, step)) in sequence.clone().into_iter().enumerate() {
         println!("  step {position}: {:?}", step.action);
         let start = Instant::now();
         let result = operator
             .perform(step)
-            .and_then(|accepted| operator.settle(true).map(|()| accepted));
+            .and_then(|accepted| check_guarantees(operator).map(|()| accepted));
         let accepted = result.inspect_err(|_| sequence.truncate(done + 1))?;
         println!(
             "    {} in {:.1?}",
@@ -105,8 +137,11 @@ fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<(), Fail
     println!("  recovery");
     operator.bring_up()?;
     operator.activate()?;
-    operator.settle(true)?;
+    check_guarantees(operator)?;
     deploy_all(operator)?;
+    operator.visitor.stop();
+    println!("  {}", operator.describe_visits());
+    operator.settle(false)?;
     operator.run(Tool::Shoal, &format!("stack rm {}", operator.project.stack))?;
     Ok(())
 }
@@ -128,7 +163,8 @@ fn deploy_all(operator: &mut Operator<'_>) -> Result<(), Failure> {
     // A file without `replicas` keeps the number that a step has set.
     let all = Role::ALL.map(|role| format!("{}=1", operator.project.service(role)));
     operator.run(Tool::Docker, &format!("service scale --detach {}", all.join(" ")))?;
-    operator.settle(false)
+    operator.settle(false)?;
+    operator.await_visits()
 }
 
 fn number<T: std::str::FromStr>(variable: &str, default: T) -> T {
@@ -178,8 +214,21 @@ fn a_short_sequence_keeps_all_records() {
     check_seeds(2..3, 8, 0);
 }
 
+/// Shows that the visitor notices each fault, and so that the guarantee to visitors is really checked.
 #[test]
-#[ignore = "takes an hour: tests/run long sequences"]
+#[ignore = "takes minutes: tests/run long sequences"]
+fn long_outages_are_reported_for_each_site_fault() {
+    let faults = SiteFault::all(Place(SITE, 0), steps::UNUSABLE_MTU);
+    let step = |(position, fault)| {
+        let (action, via) = (Action::BreakSite(fault), position % 3);
+        (position, Step { action, via })
+    };
+    let mut sequence: Sequence = faults.into_iter().enumerate().map(step).collect();
+    assert_eq!(Runner::default().run(2, &mut sequence).unwrap(), faults);
+}
+
+#[test]
+#[ignore = "takes over an hour: tests/run long sequences"]
 fn long_sequences_keep_all_records() {
     let first = number("SHOAL_SEED", 1);
     let seeds = first..first + number("SHOAL_SEQUENCES", 40);

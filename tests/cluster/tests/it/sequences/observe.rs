@@ -14,7 +14,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const WAIT_MIN: Duration = Duration::from_secs(8);
 
 /// The error of an attempt describes what is still missing.
-fn poll<T>(kind: &'static str, mut attempt: impl FnMut(Duration) -> Result<T, String>) -> Result<T, Failure> {
+pub fn poll<T>(
+    kind: &'static str,
+    mut attempt: impl FnMut(Duration) -> Result<T, String>,
+) -> Result<T, Failure> {
     let start = Instant::now();
     loop {
         match attempt(start.elapsed()) {
@@ -25,7 +28,7 @@ fn poll<T>(kind: &'static str, mut attempt: impl FnMut(Duration) -> Result<T, St
     }
 }
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
@@ -74,10 +77,12 @@ impl Operator<'_> {
     }
 
     pub fn settle(&mut self, may_wait: bool) -> Result<(), Failure> {
+        let acknowledged = self.visitor.take_acknowledged();
         self.acks.extend(self.pipe.take());
         let earlier = self.acks.len();
         let mut sticky = BTreeSet::new();
         let settled = poll("a service neither writes nor says why it waits", |elapsed| {
+            self.watch_site();
             self.acks.extend(self.pipe.take());
             let services = self.get("/services")?;
             let is_sticky =
@@ -95,6 +100,7 @@ impl Operator<'_> {
         self.acks.extend(self.pipe.take());
         let writes = |role| self.acks[earlier..].iter().any(|ack| ack.role == role);
         let both_write = writes(Role::Api) && writes(Role::Worker);
+        self.visits.check(&self.acks, &acknowledged)?;
         self.check_records(&sticky)?;
         self.unavailable = unavailable;
         settled?.iter().for_each(|wait| println!("    {wait}"));
@@ -108,7 +114,7 @@ impl Operator<'_> {
         Ok(())
     }
 
-    fn role_of(&self, service: &Value) -> Option<Role> {
+    pub fn role_of(&self, service: &Value) -> Option<Role> {
         Role::of(text(&service["Spec"]["Name"]).strip_prefix(&format!("{}_", self.project.stack))?)
     }
 

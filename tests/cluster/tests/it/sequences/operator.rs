@@ -1,28 +1,30 @@
 //! Carries out steps with `shoal` and the stock CLI.
 
 use super::Failure;
-use super::ledger::{Ack, Log, Pipe, Records, Rewind, parse_records};
+use super::laptop::Laptop;
+use super::ledger::{Ack, Log, Pipe, Records, Rewind, Visits, parse_records};
 use super::project::{Project, Role, Tool};
-use super::steps::{Action, Interrupted, Outage, Place, Prune, Step};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use super::site::Watch;
+use super::steps::{Action, Interrupted, Outage, Place, Prune, SiteFault, Step};
+use super::visitor::Visitor;
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::run_ok;
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
-
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(150);
-/// A command that prints too few lines is interrupted after this time.
-const INTERRUPT_DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// Whether the command succeeded. A refusal is no failure.
 pub type Outcome = Result<bool, Failure>;
 
 pub struct Operator<'a> {
     pub cluster: &'a mut Cluster,
+    pub laptop: &'a mut Laptop,
+    pub visitor: Visitor,
+    pub visits: Visits,
+    pub watch: Watch,
+    /// The faults that caused a long outage, which `shoal status` reported.
+    pub reported: Vec<SiteFault>,
     pub project: Project,
     pub pipe: Pipe,
     /// Received, and not checked yet.
@@ -39,14 +41,14 @@ pub struct Operator<'a> {
     pub output: String,
     /// The service and the contents of the last `backup run`.
     pub snapshot: Option<(String, Rewind)>,
-    directory: PathBuf,
+    pub directory: PathBuf,
+    pub interrupt_after: Option<usize>,
     backup: Option<Records>,
-    interrupt_after: Option<usize>,
 }
 
 impl<'a> Operator<'a> {
     /// With `has_folder`, the first checkout's `./data` exists and has a file.
-    pub fn new(cluster: &'a mut Cluster, stack: String, has_folder: bool) -> Self {
+    pub fn new(cluster: &'a mut Cluster, laptop: &'a mut Laptop, stack: String, has_folder: bool) -> Self {
         let directory = cluster.world.dir().join(&stack);
         let ledger = directory.join("ledger");
         fs::create_dir_all(&ledger).unwrap();
@@ -55,8 +57,14 @@ impl<'a> Operator<'a> {
             fs::create_dir(project.checkout.join("data")).unwrap();
             fs::write(project.checkout.join("data/README"), "records\n").unwrap();
         }
+        let root = run_ok(&mut laptop.client(Tool::Shoal, 0, "ingress ca"));
         Operator {
+            visitor: Visitor::start(&laptop.host, &cluster.hosts, project.host_name(), &root),
+            visits: Visits::default(),
+            watch: Watch::new(),
+            reported: Vec::new(),
             cluster,
+            laptop,
             project,
             pipe: Pipe::create(&ledger),
             acks: Vec::new(),
@@ -78,10 +86,7 @@ impl<'a> Operator<'a> {
         let stack = self.project.stack.clone();
         match step.action {
             Action::Deploy(tool) => self.deploy(tool, "--detach"),
-            Action::Edit(role) => {
-                *self.project.edits.entry(role).or_default() += 1;
-                self.deploy(Tool::Shoal, "--detach")
-            }
+            Action::Edit(role) => self.edit(role),
             Action::Rename { role, prune } => self.rename(role, prune),
             Action::Scale(role, replicas) => self.scale(role, replicas),
             Action::Remove(tool) => self.run(tool, &format!("stack rm --detach {stack}")),
@@ -111,6 +116,7 @@ impl<'a> Operator<'a> {
             }
             Action::Down(node, outage) => self.take_down(node, outage),
             Action::Protect(step) => self.protect(step),
+            Action::BreakSite(fault) => self.break_site(fault),
             Action::Up => self.bring_up(),
         }
     }
@@ -139,6 +145,11 @@ impl<'a> Operator<'a> {
                 self.project.stack
             ),
         )
+    }
+
+    pub fn edit(&mut self, role: Role) -> Outcome {
+        *self.project.edits.entry(role).or_default() += 1;
+        self.deploy(Tool::Shoal, "--detach")
     }
 
     /// The operator undoes an edit that was refused.
@@ -317,10 +328,12 @@ impl<'a> Operator<'a> {
             return Ok(false);
         };
         self.cluster.hosts[node].start();
+        self.laptop.ensure_sshd(&self.cluster.hosts[node]);
+        self.watch.record_action();
         self.await_node(node, true).map(|()| true)
     }
 
-    fn host(&self, Place(role, offset): Place) -> usize {
+    pub fn host(&self, Place(role, offset): Place) -> usize {
         let last = &self.logs[role as usize].host;
         let home = (0..3).find(|index| *last == format!("host{}", index + 1));
         (home.unwrap_or(0) + offset) % 3
@@ -336,56 +349,5 @@ impl<'a> Operator<'a> {
         let mut files = (volumes.into_iter().flatten().flatten())
             .filter_map(|volume| fs::read_to_string(volume.path().join("_data").join(role.name())).ok());
         files.any(|file| parse_records(&file).starts_with(&self.logs[role as usize].acked))
-    }
-
-    pub fn run(&mut self, tool: Tool, line: &str) -> Outcome {
-        let (host, args) = (
-            &self.cluster.hosts[self.via],
-            line.split_whitespace().collect::<Vec<_>>(),
-        );
-        let mut command = match tool {
-            Tool::Shoal => host.shoal_command(&args),
-            Tool::Docker => host.docker_command(&args),
-        };
-        let path = self.directory.join("output");
-        let output = File::create(&path).unwrap();
-        command
-            .current_dir(&self.project.checkout)
-            .env("DOCKER_CONFIG", host.dir().join("docker-config"))
-            .stdin(File::open(self.directory.join("input")).unwrap())
-            .stdout(output.try_clone().unwrap())
-            .stderr(output);
-        let (mut child, start) = (command.spawn().unwrap(), Instant::now());
-        let read = || fs::read_to_string(&path).unwrap();
-        let mut interrupt_after = self.interrupt_after.take();
-        let may_be_silent = interrupt_after.is_some();
-        while child.try_wait().unwrap().is_none() && start.elapsed() < COMMAND_TIMEOUT {
-            let is_due =
-                |lines: &mut usize| read().lines().count() >= *lines || start.elapsed() > INTERRUPT_DELAY_MAX;
-            if interrupt_after.take_if(is_due).is_some() {
-                kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGINT).unwrap();
-            }
-            std::thread::sleep(Duration::from_millis(15));
-        }
-        child.kill().unwrap();
-        let status = child.wait().unwrap();
-        self.output = read();
-        println!(
-            "    host{}$ {} {line}: {status}",
-            self.via + 1,
-            format!("{tool:?}").to_lowercase()
-        );
-        self.output.lines().for_each(|line| println!("      {line}"));
-        let kind = match status.code() {
-            Some(0) => return Ok(true),
-            _ if start.elapsed() >= COMMAND_TIMEOUT => "a command hangs",
-            Some(1) if !self.output.is_empty() => return Ok(false),
-            None | Some(130) if may_be_silent => return Ok(false),
-            _ => "a command ends without a reason",
-        };
-        Err(Failure {
-            kind,
-            detail: format!("{line}: {status}"),
-        })
     }
 }

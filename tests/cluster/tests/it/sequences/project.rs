@@ -3,7 +3,12 @@
 use serde_json::{Value, json};
 use shoal_tests_cluster::IMAGE;
 use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+
+/// The service that the visitor writes to. It is the database, because most steps concern that.
+pub const SITE: Role = Role::Db;
+const PORT: &str = "8080";
 
 /// A service, whatever its name is at present, and the file of records that it writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,16 +45,21 @@ pub struct Project {
     pub checkout: PathBuf,
     pub edits: BTreeMap<Role, u32>,
     pub renames: BTreeMap<Role, u32>,
-    /// These two concern the database.
+    /// These three concern the database.
     pub has_backups: bool,
     pub has_standby: bool,
+    pub has_health_check: bool,
     /// The directory of the writer and of the pipe for its acknowledgements.
     ledger: PathBuf,
 }
 
 impl Project {
     pub fn new(stack: String, checkout: PathBuf, ledger: &Path) -> Project {
-        std::fs::write(ledger.join("writer.sh"), include_str!("writer.sh")).unwrap();
+        let writer = ledger.join("cgi-bin/writer.sh");
+        std::fs::create_dir(ledger.join("cgi-bin")).unwrap();
+        std::fs::write(&writer, include_str!("writer.sh")).unwrap();
+        std::fs::set_permissions(writer, std::fs::Permissions::from_mode(0o755)).unwrap();
+        std::fs::write(ledger.join("index.html"), super::visitor::page()).unwrap();
         std::fs::create_dir_all(&checkout).unwrap();
         Project {
             stack,
@@ -58,12 +68,26 @@ impl Project {
             renames: BTreeMap::new(),
             has_backups: false,
             has_standby: false,
+            has_health_check: false,
             ledger: ledger.into(),
         }
     }
 
     pub fn service(&self, role: Role) -> String {
         format!("{}_{}", self.stack, self.key(role))
+    }
+
+    /// A private name, whose certificate is from the cluster's own CA.
+    pub fn host_name(&self) -> String {
+        format!("{}.internal", self.stack)
+    }
+
+    /// Creates or removes a file that the writer looks for.
+    pub fn set_flag(&self, name: &str, is_set: bool) {
+        match is_set {
+            true => std::fs::write(self.ledger.join(name), "").unwrap(),
+            false => std::fs::remove_file(self.ledger.join(name)).unwrap(),
+        }
     }
 
     fn key(&self, role: Role) -> String {
@@ -85,9 +109,16 @@ impl Project {
             "volumes": {"own": named("own"), "common": named("common")},
             "networks": {"default": named("default")},
         });
+        let site = &mut file["services"][self.key(SITE)];
+        site["environment"]["PORT"] = PORT.into();
+        site["deploy"]["labels"] = json!({"shoal.http.host": self.host_name(), "shoal.http.port": PORT});
+        if self.has_health_check {
+            site["healthcheck"] = json!({"test": ["CMD", "true"], "interval": "2s"});
+        }
         let deploy = &mut file["services"][self.key(Role::Db)]["deploy"];
         if self.has_backups {
-            deploy["labels"] = json!({"shoal.backup": self.stack, "shoal.backup.schedule": "off"});
+            deploy["labels"]["shoal.backup"] = self.stack.as_str().into();
+            deploy["labels"]["shoal.backup.schedule"] = "off".into();
         }
         if self.has_standby {
             deploy["labels"]["shoal.volumes.standby"] = "1s".into();
@@ -113,7 +144,7 @@ impl Project {
         }
         json!({
             "image": IMAGE,
-            "command": ["sh", "/ledger/writer.sh", role.name()],
+            "command": ["sh", "/ledger/cgi-bin/writer.sh", role.name()],
             "environment": {"EDITS": edits, "HOST": "{{.Node.Hostname}}", "TASK": "{{.Task.ID}}"},
             // A pipe takes writes on a read-only mount, so the ledger does not count as the service's data.
             "volumes": [data, {"type": "bind", "source": self.ledger, "target": "/ledger", "read_only": true}],

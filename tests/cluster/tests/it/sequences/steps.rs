@@ -1,6 +1,6 @@
 //! The steps of a sequence, and their choice from a seed. Each step is valid in any state, so that shrinking may drop any other.
 
-use super::project::{Role, Tool};
+use super::project::{Role, SITE, Tool};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
@@ -12,7 +12,7 @@ pub struct Step {
 }
 
 /// The node that last had a service's data, or the first or second after it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Place(pub Role, pub usize);
 
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +45,33 @@ pub enum Action {
     Down(Place, Outage),
     Up,
     Protect(Protection),
+    BreakSite(SiteFault),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub enum SiteFault {
+    /// The application keeps running.
+    StopsListening,
+    /// The new version passes its health check.
+    DeploysOnLoopback,
+    /// The path to a node carries only so many bytes.
+    DropsLargePackets(Place, u32),
+    LosesNode(Place),
+}
+
+/// Too small for the overlay to adapt to.
+pub const UNUSABLE_MTU: u32 = 600;
+
+impl SiteFault {
+    pub fn all(node: Place, mtu: u32) -> [SiteFault; 4] {
+        use SiteFault::*;
+        [
+            StopsListening,
+            DeploysOnLoopback,
+            DropsLargePackets(node, mtu),
+            LosesNode(node),
+        ]
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -85,6 +112,27 @@ pub fn is_protected(seed: u64) -> bool {
     seed.is_multiple_of(3)
 }
 
+/// A kind of step that only some seeds draw, so that adding one leaves the other seeds' sequences as they are.
+struct Family {
+    is_in_seed: fn(u64) -> bool,
+    share: f64,
+    choose: fn(&mut ChaCha8Rng) -> Action,
+}
+
+const FAMILIES: &[Family] = &[
+    Family {
+        is_in_seed: is_protected,
+        share: 0.4,
+        choose: choose_protection,
+    },
+    // Each of these takes most of a minute.
+    Family {
+        is_in_seed: |seed| seed % 5 < 2,
+        share: 0.15,
+        choose: choose_site_fault,
+    },
+];
+
 /// A longer sequence of the same seed begins with the shorter one.
 pub fn generate(seed: u64, count: usize) -> Vec<Step> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -96,8 +144,11 @@ pub fn generate(seed: u64, count: usize) -> Vec<Step> {
         } else {
             let is_one_down = repairs.iter().any(|repair| matches!(repair, Action::Up));
             let action = loop {
-                let protects = is_protected(seed) && rng.random_bool(0.4);
-                let choose = if protects { choose_protection } else { choose };
+                let is_drawn = |family: &&Family| (family.is_in_seed)(seed) && rng.random_bool(family.share);
+                let choose = match FAMILIES.iter().find(is_drawn) {
+                    Some(family) => family.choose,
+                    None => choose,
+                };
                 match choose(&mut rng) {
                     Action::Down(..) | Action::Protect(Protection::FailOver) if is_one_down => {}
                     action => break action,
@@ -158,6 +209,12 @@ fn choose_protection(rng: &mut ChaCha8Rng) -> Action {
             restore,
         ],
     ))
+}
+
+fn choose_site_fault(rng: &mut ChaCha8Rng) -> Action {
+    let node = Place(SITE, rng.random_range(0..3));
+    let mtu = pick(rng, &[UNUSABLE_MTU, 1000, 1280]);
+    Action::BreakSite(pick(rng, &SiteFault::all(node, mtu)))
 }
 
 fn repair(action: Action) -> Option<Action> {
