@@ -137,7 +137,7 @@ case_files() {
   echo '{"credsStore": "script"}' | utf16 >config.json
   shoal --config "$here" --context default logout registry.test
   grep erase helper.log
-  fails 'only on a Linux host' shoal doctor
+  fails 'only on a Linux host' shoal kubernetes status
   fails 'expected npipe:' shoal -H 'npipe://C:/key' ps
 }
 

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import bare
 from machine import Files
 
-STEPS = ("form_cluster", "upgrade_under_load", "refuse_a_downgrade", "stop_at_a_broken_package", "repair")
+STEPS = ("form_cluster", "upgrade_under_load", "go_back_and_forth", "stop_at_a_broken_package", "repair")
 
 
 def run(files: Files) -> bool:

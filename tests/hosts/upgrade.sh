@@ -57,9 +57,14 @@ upgrade_under_load() {
   has "a second run has no work" "Nothing to upgrade" "$(upgrade release)"
 }
 
-refuse_a_downgrade() {
-  fails "the previous release is refused" upgrade previous
-  has "as a downgrade" "a downgrade is not supported" "$(cat output)"
+go_back_and_forth() {
+  local before
+  before=$(containers)
+  upgrade previous || return
+  is "the previous package is back" "$(dpkg-deb -f previous/*.deb Version)" "$(ssh root@node1 dpkg-query -W shoal | cut -f 2)"
+  await "the services run" converged
+  upgrade release || return
+  is "no container restarted" "$before" "$(containers)"
 }
 
 # broken_release COMMAND: makes ./broken, whose daemon passes the checks before the installation, and then runs COMMAND.

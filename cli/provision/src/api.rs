@@ -23,6 +23,15 @@ pub struct Refused {
     pub message: String,
 }
 
+impl Refused {
+    /// An older leader responds with 403 if a newer node forwards a route that it lacks.
+    pub(crate) fn is_unsupported(error: &anyhow::Error) -> bool {
+        error
+            .downcast_ref()
+            .is_some_and(|refused: &Refused| matches!(refused.status, 403 | 404 | 501))
+    }
+}
+
 impl std::fmt::Display for Refused {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.message)

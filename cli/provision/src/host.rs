@@ -27,13 +27,22 @@ pub struct Host {
 impl Host {
     /// Connects to all hosts and becomes root there. The error has every host that failed.
     pub async fn connect(destinations: &[Destination]) -> Result<Vec<Host>> {
+        gather(Host::connect_each(destinations, true).await)
+    }
+
+    pub(crate) async fn connect_each(
+        destinations: &[Destination],
+        shows_progress: bool,
+    ) -> Vec<Result<Host>> {
         let name_width = destinations
             .iter()
             .map(|one| one.to_string().len())
             .max()
             .unwrap_or(0);
         let logins = stream::iter(destinations).map(|destination| async move {
-            report(destination, name_width, "connecting");
+            if shows_progress {
+                report(destination, name_width, "connecting");
+            }
             let session = Session::open(destination)
                 .await
                 .map_err(|error| named(destination, &error))?;
@@ -46,7 +55,7 @@ impl Host {
         });
         // Prompts must not overlap.
         let parallel = if ssh::is_interactive() { 1 } else { LOGINS_MAX };
-        gather(logins.buffered(parallel).collect().await)
+        logins.buffered(parallel).collect().await
     }
 
     /// Prints a line of progress.

@@ -23,13 +23,16 @@ if [ -e "$INSTALL_LOCK" ] && ! timeout 5 flock "$INSTALL_LOCK" true; then
 fi"#;
 
 const RESULT: &str = r#"[ "$(cat "$INSTALL_LOCK")" = "$1" ] || die "$(tail -n 12 "$INSTALL_LOG")
-fix: remove the cause; the whole output is in $INSTALL_LOG""#;
+fix: remove the cause; the whole output is in $INSTALL_LOG"
+sed -n 's/^shoal-warning:/warning:/p' "$INSTALL_LOG""#;
 
 /// A package's programs in a temporary directory of the host.
+#[derive(Clone)]
 pub struct Unpacked {
     /// The path of `shoal`, with `shoald` beside it.
     pub shoal: String,
     pub build: Build,
+    pub feature_level: u32,
 }
 
 impl Host {
@@ -78,6 +81,7 @@ impl Host {
             Some(Unpacked {
                 shoal: shoal.into(),
                 build: Build::parse(version)?,
+                feature_level: Build::feature_level(version),
             })
         });
         unpacked
@@ -107,7 +111,7 @@ impl Host {
         };
         install
             .await
-            .map(drop)
+            .map(|warnings| warnings.lines().for_each(|line| self.report(line)))
             .with_context(|| format!("could not install {}", package.file))
     }
 

@@ -4,6 +4,7 @@
 //! The decisions are in `node/core/provision`. Each run reads the hosts' state again.
 
 mod api;
+pub mod doctor;
 mod download;
 mod host;
 mod install;

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use shoal_api_client::SSH_OPTIONS;
 use shoal_node_core_provision::Destination;
 use std::io::{self, IsTerminal};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -77,6 +78,25 @@ pub(crate) async fn stop_sharing(destination: &Destination) {
         ssh.stdin(Stdio::null()).kill_on_drop(true).output(),
     )
     .await;
+}
+
+/// The IPv4 addresses that ssh would dial. There are none through a proxy, which resolves the name itself.
+pub(crate) async fn resolve(destination: &Destination) -> Vec<Ipv4Addr> {
+    let lookup = async {
+        let mut ssh = Command::new("ssh");
+        ssh.arg("-G").args(destination.ssh_args());
+        let output = ssh.stdin(Stdio::null()).kill_on_drop(true).output().await.ok()?;
+        let settings = String::from_utf8_lossy(&output.stdout);
+        let get = |key| settings.lines().find_map(|line| line.strip_prefix(key));
+        let name = get("hostname ").filter(|_| get("proxyjump ").or(get("proxycommand ")).is_none())?;
+        tokio::net::lookup_host((name.to_owned(), 0)).await.ok()
+    };
+    let found = timeout(CONTROL_TIMEOUT, lookup).await.ok().flatten();
+    let ipv4 = |address| match address {
+        SocketAddr::V4(address) => Some(*address.ip()),
+        SocketAddr::V6(_) => None,
+    };
+    found.into_iter().flatten().filter_map(ipv4).collect()
 }
 
 /// Removes control characters, with which a host could drive the user's terminal.
@@ -266,14 +286,18 @@ fn login_failure(destination: &Destination, log: &str, output: &str) -> String {
             destination.host
         )
     } else if log.contains("REMOTE HOST IDENTIFICATION HAS CHANGED") {
-        let generic = format!("ssh-keygen -R {}", destination.host);
+        // known_hosts has the address and the port, not an alias.
+        let entry = log
+            .split_once("ost key for ")
+            .and_then(|(_, rest)| rest.split(' ').next());
+        let generic = format!("ssh-keygen -R \"{}\"", entry.unwrap_or(&destination.host));
         let remove = lines
             .iter()
             .copied()
             .find(|line| line.starts_with("ssh-keygen "))
             .unwrap_or(&generic);
         format!(
-            "its host key has changed, so this may be another machine\nfix: if you reinstalled the host, run `{remove}`, and verify the new key with `{ssh}`"
+            "its host key has changed, so this may be another machine\nfix: if you reinstalled the host, run `{remove}`, verify the new key with `{ssh}`, and repeat this command"
         )
     } else if log.contains("Host key verification failed") {
         format!("its host key is not known\nfix: run `{ssh}` in a terminal, and verify the key's fingerprint")

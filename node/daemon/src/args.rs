@@ -18,11 +18,12 @@ pub fn command() -> Command {
         .about(
             "A Docker engine for one host or many: serves the Docker API, runs containers, forms a cluster",
         )
-        .version(concat!(
+        // `shoal swarm upgrade` reads the level before it goes back to this build.
+        .version(format!(
+            "{}, commit {}, API 1.57, feature level {}",
             env!("CARGO_PKG_VERSION"),
-            ", commit ",
             env!("SHOAL_COMMIT"),
-            ", API 1.57"
+            shoal_node_membership::FeatureLevel::CURRENT.0
         ))
         .disable_version_flag(true)
         .arg(

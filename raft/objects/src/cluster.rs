@@ -154,6 +154,9 @@ pub struct Cluster {
     pub revoked: Vec<(String, Time)>,
     pub unlock_key: Option<UnlockKeyText>,
     pub required_levels: RequiredLevels,
+    /// The feature that first required each level above 7, which a refused downgrade names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub first_uses: Vec<(crate::FeatureLevel, String)>,
     /// The image trust policy as JSON text, so that a node sees fields that it does not know; empty for none. Needs feature
     /// level 2 on all nodes.
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -31,8 +31,27 @@ fi
 if [ "$(id -u "$LOGIN_USER")" != 0 ]; then
   case " $(id -Gn "$LOGIN_USER") " in *" docker "*) ;; *) printf 'user-without-access %s\n' "$LOGIN_USER" ;; esac
 fi
-grep -qx ENABLED=yes /etc/ufw/ufw.conf && echo firewall ufw
-is_running firewalld && echo firewall firewalld
+
+# The rules that firewall.sh adds last show to which addresses it has opened the ports.
+input=$(iptables -w 10 -S INPUT)
+uses_iptables() {
+  echo firewall iptables
+  grep -lx '\*filter' /etc/iptables/rules.v4 /etc/sysconfig/iptables /etc/iptables/iptables.rules | sed 's/^/iptables-file /'
+  echo "$input" | grep -q shoal-cluster || echo lacks-iptables-chain
+  iptables -w 10 -S shoal-cluster | sed -n 's/.* -s \([0-9.]*\).*/open-to \1/p'
+}
+if is_running firewalld; then
+  echo firewall firewalld
+  firewall-cmd --permanent --list-rich-rules | sed -n 's/.*priority="-2377".* address="\([0-9.]*\)".*/open-to \1/p'
+elif echo "$input" | grep -qE '^-A INPUT -j (REJECT|DROP)'; then
+  # Such a rule also comes before those of ufw.
+  uses_iptables
+elif grep -qx ENABLED=yes /etc/ufw/ufw.conf && has ufw; then
+  echo firewall ufw
+  ufw show added | sed -n "s/.* from \([0-9.]*\) .* udp comment 'shoal-cluster'/open-to \1/p"
+elif echo "$input" | grep -qx -- '-P INPUT DROP'; then
+  uses_iptables
+fi
 
 if has apt-get && [ -s /var/lib/dpkg/status ]; then
   echo native-format deb
@@ -60,6 +79,7 @@ docker_root=$(data_root /etc/docker/daemon.json)
 root=$(data_root /etc/shoal/daemon.json) || root=$docker_root
 root=${root:-/var/lib/shoal}
 echo "data-root $root"
+echo "data-format $(cat "$root/format")"
 echo "engine-id $(cat "$root/engine-id")"
 [ -e "$root/swarm/state.json" ] && echo swarm-state
 is_running shoald && echo running

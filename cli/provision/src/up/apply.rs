@@ -1,20 +1,24 @@
 //! Executes a plan. Each step leaves a state from which a new plan continues.
 
 use super::plan::Plan;
+use super::{firewall, replace};
 use crate::host::{Host, all};
 use crate::ssh::{printable, stop_sharing};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
+use shoal_api_types::labels::ENCRYPT;
 use shoal_api_types::network::Examined;
-use shoal_api_types::swarm::{Cluster, InitRequest, JoinRequest, Node, NodeSpec};
+use shoal_api_types::swarm::{Cluster, InitRequest, JoinRequest, Node};
 use shoal_api_types::system::Info;
 use shoal_node_core_provision::SSH_LABEL;
+use shoal_node_core_provision::up::CONTROL_PORT;
+use shoal_node_core_provision::up::replacement::{self, PAUSED, predecessors};
 use shoal_node_core_provision::up::roles::Step;
-use shoal_node_core_provision::up::{CONTROL_PORT, control_host};
 use std::time::{Duration, Instant};
 
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
-const OVERLAY_TIMEOUT: Duration = Duration::from_secs(20);
+/// Outlasts the search for the MTU of a path that drops large packets.
+const OVERLAY_TIMEOUT: Duration = Duration::from_secs(45);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// On a slow host, one attempt may outlast a timeout.
 const ATTEMPTS_MIN: usize = 4;
@@ -35,6 +39,14 @@ impl Plan {
     pub async fn apply(&self) -> Result<Vec<String>> {
         all(&self.hosts, async |index, host| self.prepare(index, host).await).await?;
         // Raft changes its members one at a time.
+        for (index, former) in self.former_nodes() {
+            let retired = retry(SETTLE_TIMEOUT, async || {
+                replace::retire(self.control(), former).await
+            })
+            .await;
+            let failed = format!("could not demote its former node {}", former.id);
+            retired.map_err(|error| self.hosts[index].named(error.context(failed)))?;
+        }
         for step in [
             Step::Create,
             Step::StayManager,
@@ -59,23 +71,52 @@ impl Plan {
         .await
     }
 
-    /// Fails for findings on the nodes with these ids, and warns of those on others.
+    /// Removes the former nodes of reinstalled hosts, and warns of their data. `ids` are the hosts' node ids.
+    pub async fn remove_former_nodes(&self, ids: &[String]) -> Result<()> {
+        for (index, former) in self.former_nodes() {
+            let (host, id) = (&self.hosts[index], &former.id);
+            let loss = replace::loss(self.control(), former, &ids[index])
+                .await
+                .map_err(|error| host.named(error))?;
+            for warning in &loss.warnings {
+                eprintln!("WARNING: {}: {}", host.destination, printable(warning));
+            }
+            if !loss.keeps_node {
+                let removed = self
+                    .control()
+                    .request("DELETE", &format!("/nodes/{id}"), &[], &[])
+                    .await;
+                removed.map_err(|error| {
+                    host.named(error.context(format!("could not remove its former node {id}")))
+                })?;
+                host.report(format_args!("removed its former node {id}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails for findings on the named hosts, and warns of those on others.
     pub async fn probe_overlay(&self, ids: &[String]) -> Result<()> {
         self.control().report("probing the overlay network");
         let others = retry(OVERLAY_TIMEOUT, async || {
             let found: Examination = self.control().get("/shoal/networks/doctor?all=true").await?;
             let (mut errors, mut others) = (Vec::new(), Vec::new());
-            for node in &found.nodes {
+            let is_former = |id: &str| self.former_nodes().any(|(_, former)| former.id == id);
+            for node in found.nodes.iter().filter(|node| !is_former(&node.id)) {
                 for text in node
                     .differences
                     .iter()
                     .chain([&node.error])
                     .filter(|text| !text.is_empty())
                 {
-                    match self.hosts.iter().zip(ids).find(|(_, id)| **id == node.id) {
-                        Some((host, _)) => {
-                            errors.push(format!("\n{}: {}", host.destination, printable(text)))
-                        }
+                    match self
+                        .survey
+                        .servers
+                        .iter()
+                        .zip(ids)
+                        .find(|(server, id)| **id == node.id && !server.is_implied)
+                    {
+                        Some((server, _)) => errors.push(format!("\n{}: {}", server.name, printable(text))),
                         None => others.push(printable(&format!("{}: {text}", node.name))),
                     }
                 }
@@ -97,12 +138,22 @@ impl Plan {
         retry(SETTLE_TIMEOUT, async || self.control().get("/nodes").await).await
     }
 
-    fn control(&self) -> &Host {
-        &self.hosts[control_host(&self.survey.servers).unwrap_or(0)]
+    /// Each with the index of its host.
+    fn former_nodes(&self) -> impl Iterator<Item = (usize, &Node)> {
+        let servers = self.survey.servers.iter().enumerate();
+        servers.flat_map(|(index, server)| {
+            predecessors(&self.survey, server)
+                .into_iter()
+                .map(move |node| (index, node))
+        })
     }
 
     async fn prepare(&self, index: usize, host: &Host) -> Result<()> {
-        let facts = &self.survey.servers[index].facts;
+        let server = &self.survey.servers[index];
+        let facts = &server.facts;
+        if let Some(change) = &self.firewalls[index] {
+            firewall::update(host, &self.survey, server, change).await?;
+        }
         if let Some((release, package)) = self.release.as_ref().zip(self.packages[index].as_ref()) {
             host.install(release, package).await?;
         }
@@ -134,14 +185,20 @@ impl Plan {
             format!("0.0.0.0:{CONTROL_PORT}"),
             self.addresses[index].to_string(),
         );
+        let former = predecessors(&self.survey, &self.survey.servers[index])
+            .first()
+            .copied();
         match step {
             Step::Create => {
                 host.report("creating the cluster");
-                let request = InitRequest {
+                let mut request = InitRequest {
                     listen_addr,
                     advertise_addr,
                     ..InitRequest::default()
                 };
+                if self.is_encrypted() {
+                    request.spec.annotations.labels.insert(ENCRYPT, "true".into());
+                }
                 host.post("/swarm/init", &request)
                     .await
                     .context("could not create the cluster")?;
@@ -171,6 +228,7 @@ impl Plan {
                     } else {
                         tokens.worker
                     },
+                    availability: former.map_or("", |_| PAUSED).into(),
                     ..JoinRequest::default()
                 };
                 host.post("/swarm/join", &request)
@@ -180,24 +238,24 @@ impl Plan {
             Step::Promote => host.report("promoting to manager"),
             Step::StayManager | Step::StayWorker => {}
         }
-        let path = format!("/nodes/{}", node_id(host).await?);
+        let id = node_id(host).await?;
         let settled = retry(SETTLE_TIMEOUT, async || {
-            let node: Node = self.control().get(&path).await?;
-            let mut spec: NodeSpec = node.spec.clone();
-            spec.annotations
-                .labels
-                .insert(SSH_LABEL, host.destination.to_string());
-            if step == Step::Promote {
-                spec.role = role.into();
-            }
-            if spec != node.spec {
-                self.control()
-                    .post(
-                        &format!("{path}/update?version={}", node.meta.version.index),
-                        &spec,
-                    )
-                    .await?;
-            }
+            let inherited = match former {
+                Some(former) => Some((&former.spec, replace::loss(self.control(), former, &id).await?)),
+                None => None,
+            };
+            let node = replace::update_node(self.control(), &id, |spec| {
+                if let Some((former, loss)) = &inherited {
+                    replacement::inherit(spec, former, loss);
+                }
+                spec.annotations
+                    .labels
+                    .insert(SSH_LABEL, host.destination.to_string());
+                if step == Step::Promote {
+                    spec.role = role.into();
+                }
+            })
+            .await?;
             ensure!(node.status.state == "ready", "its state is {}", node.status.state);
             let is_reachable = node
                 .manager_status

@@ -1,8 +1,11 @@
 //! `shoal swarm up`: a [`Plan`] is made without changing any host, and then applied.
 
 mod apply;
+mod firewall;
 mod plan;
 mod ports;
 pub mod probe;
+mod replace;
+mod survey;
 
 pub use plan::{Options, Plan};

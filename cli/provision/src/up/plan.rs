@@ -1,20 +1,24 @@
 //! Examines the hosts, the cheapest checks first, and prints the plan.
 
-use super::ports;
+use super::survey::{self, stop_at_errors};
+use super::{ports, replace};
 use crate::host::{Host, all};
 use crate::release::Release;
 use crate::ssh::printable;
-use anyhow::{Error, Result, anyhow, ensure};
+use anyhow::{Error, Result};
 use shoal_api_types::swarm::Node;
 use shoal_node_core_doctor::Finding;
+use shoal_node_core_provision::up::firewall::{self, Change};
+use shoal_node_core_provision::up::replacement::predecessors;
 use shoal_node_core_provision::up::roles::{self, Step};
 use shoal_node_core_provision::up::{Report, Server, Survey, addresses, checks, control_host};
-use shoal_node_core_provision::{Build, Destination, Package, SSH_LABEL};
+use shoal_node_core_provision::{Build, Destination, Package};
 use std::net::Ipv4Addr;
 
-/// Old releases have neither command.
+/// Old releases lack these commands.
 const EXAMINE: &str = r#"
 if "$1" swarm probe --help >/dev/null 2>&1; then echo probe; fi
+case $("$1" swarm init --help) in *--encrypt*) echo encrypt ;; esac
 "$1" -H unix:///var/run/docker.sock doctor --format json || true"#;
 
 pub struct Options<'a> {
@@ -32,19 +36,20 @@ pub struct Plan {
     pub(super) packages: Vec<Option<Package>>,
     pub(super) addresses: Vec<Ipv4Addr>,
     pub(super) steps: Vec<Step>,
+    pub(super) firewalls: Vec<Option<Change>>,
     warnings: Vec<String>,
 }
 
 impl Plan {
-    /// Writes only temporary files, which each host deletes when its connection ends.
+    /// Writes only temporary files and firewall rules, which each host deletes when its connection ends.
     pub async fn new(destinations: &[Destination], options: &Options<'_>) -> Result<Plan> {
         let mut release = match options.from {
             Some(from) => Some(Release::open(Some(from)).await?),
             None => None,
         };
-        let hosts = Host::connect(destinations).await?;
+        let mut hosts = Host::connect(destinations).await?;
         let mut report = Report::default();
-        let survey = survey(&hosts, &mut report).await?;
+        let mut survey = survey::take(&mut hosts, &mut report).await?;
         let candidates = addresses::candidates(&survey, options.advertise, &mut report);
         stop_at_errors(&report)?;
         let steps = roles::steps(&survey, options.managers).map_err(Error::msg)?;
@@ -53,21 +58,49 @@ impl Plan {
             release = Some(Release::open(None).await?);
         }
         let packages = packages(&hosts, &survey, release.as_ref(), &mut report).await?;
-        let programs = examine(&hosts, &survey, release.as_ref(), &packages, &mut report).await?;
+        let programs = examine(&hosts, &mut survey, release.as_ref(), &packages, &mut report).await?;
         stop_at_errors(&report)?;
 
         let probes = ports::check(&hosts, &survey, &programs, &candidates).await?;
         let addresses = addresses::choose(&survey, &candidates, &probes, &mut report);
         stop_at_errors(&report)?;
-        Ok(Plan {
+        let firewalls = firewall::changes(&survey, &addresses, &mut report);
+        let mut plan = Plan {
             hosts,
             survey,
             release,
             packages,
             addresses,
             steps,
+            firewalls,
             warnings: report.warnings(),
-        })
+        };
+        for (host, server) in plan.hosts.iter().zip(&plan.survey.servers) {
+            for former in predecessors(&plan.survey, server) {
+                let loss = replace::loss(plan.control(), former, "").await;
+                // The fixes follow at the end, when the new node has an id.
+                for warning in loss.map_err(|error| host.named(error))?.warnings {
+                    plan.warnings.push(format!(
+                        "{}: {}",
+                        server.name,
+                        warning.lines().next().unwrap_or_default()
+                    ));
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    pub(super) fn control(&self) -> &Host {
+        &self.hosts[control_host(&self.survey.servers).unwrap_or(0)]
+    }
+
+    pub fn creates_cluster(&self) -> bool {
+        self.steps.contains(&Step::Create)
+    }
+
+    pub(super) fn is_encrypted(&self) -> bool {
+        addresses::is_encrypted(&self.survey, &self.addresses)
     }
 
     pub fn changes_hosts(&self) -> bool {
@@ -91,6 +124,10 @@ impl Plan {
     pub fn down_urls(&self) -> Vec<String> {
         let down = self.survey.nodes.iter().filter(|node| is_down(node));
         down.filter_map(recorded_url).collect()
+    }
+
+    pub fn host_at(&self, url: &str) -> Option<&Host> {
+        self.hosts.iter().find(|host| host.destination.url() == url)
     }
 
     pub fn print(&self) {
@@ -125,6 +162,9 @@ impl Plan {
             println!("{}", line.trim_end());
         }
         println!();
+        if self.creates_cluster() && self.is_encrypted() {
+            println!("Traffic between the nodes is encrypted, because they use public addresses.");
+        }
         for warning in &self.warnings {
             eprintln!("WARNING: {}", printable(warning));
         }
@@ -153,7 +193,23 @@ impl Plan {
             Step::Promote => Some("promote".into()),
             Step::StayManager | Step::StayWorker => None,
         };
-        [daemon, group, membership].into_iter().flatten().collect()
+        let firewall = facts
+            .firewall
+            .as_ref()
+            .zip(self.firewalls[index].as_ref())
+            .map(
+                |(name, change)| match change.added.is_empty() && !change.removed.is_empty() {
+                    true => format!("close {name} to former nodes"),
+                    false => format!("open {name} to the other nodes"),
+                },
+            );
+        let former = predecessors(&self.survey, &self.survey.servers[index]);
+        let replaced = former.iter().map(|node| format!("replace node {}", node.id));
+        [daemon, group, firewall, membership]
+            .into_iter()
+            .flatten()
+            .chain(replaced)
+            .collect()
     }
 }
 
@@ -166,37 +222,7 @@ fn is_down(node: &Node) -> bool {
 }
 
 fn recorded_url(node: &Node) -> Option<String> {
-    let destination: Destination = node.spec.annotations.labels.get(SSH_LABEL)?.parse().ok()?;
-    Some(destination.url())
-}
-
-fn stop_at_errors(report: &Report) -> Result<()> {
-    let errors = report.errors();
-    ensure!(errors.is_empty(), printable(&errors.join("\n")));
-    Ok(())
-}
-
-async fn survey(hosts: &[Host], report: &mut Report) -> Result<Survey> {
-    let servers = all(hosts, async |_, host| {
-        Ok(Server {
-            name: host.destination.to_string(),
-            facts: host.facts().await?,
-        })
-    })
-    .await?;
-    checks::hosts(&servers, report);
-    stop_at_errors(report)?;
-    let mut survey = Survey {
-        servers,
-        nodes: Vec::new(),
-    };
-    if let Some(host) = control_host(&survey.servers).map(|index| &hosts[index]) {
-        survey.nodes = host.get("/nodes").await.map_err(|error| {
-            host.named(anyhow!("it is in a cluster whose nodes it could not list: {error:#}\nfix: name one of its managers too, and make sure that most managers run; or omit this host"))
-        })?;
-    }
-    checks::membership(&survey, report);
-    Ok(survey)
+    Some(Destination::of(node)?.url())
 }
 
 /// Chooses and verifies the packages, before any is uploaded.
@@ -246,7 +272,7 @@ async fn packages(
 /// Runs `shoal doctor`, from the unpacked package on a host without Shoal. Returns each host's `shoal` if it can probe ports.
 async fn examine(
     hosts: &[Host],
-    survey: &Survey,
+    survey: &mut Survey,
     release: Option<&Release>,
     packages: &[Option<Package>],
     report: &mut Report,
@@ -268,7 +294,7 @@ async fn examine(
     checks::builds(&survey.servers, &builds, report);
     let programs = survey
         .servers
-        .iter()
+        .iter_mut()
         .zip(examined)
         .map(|(server, (output, program, _))| {
             let findings: Vec<Finding> = output
@@ -276,6 +302,7 @@ async fn examine(
                 .filter_map(|line| serde_json::from_str(line).ok())
                 .collect();
             checks::findings(server, &findings, report);
+            server.can_encrypt = output.lines().any(|line| line == "encrypt");
             let can_probe = output.starts_with("probe");
             if server.is_new() && (findings.is_empty() || !can_probe) {
                 report.warn(

@@ -1,5 +1,6 @@
 //! Checks the ports between the hosts: the new ones listen, and all send.
 
+use super::firewall;
 use super::probe::{self, Order};
 use crate::host::{Host, all};
 use anyhow::Result;
@@ -21,9 +22,10 @@ grep -qx ready "$1.log" || die "$(cat "$1.log")""#;
 const STOP: &str = r#"
 rm -f "$1"
 flock "$1.log" sort -u "$1.log"
-rm -f "$1.log""#;
+flock "$1.firewall" true
+rm -f "$1.log" "$1.firewall""#;
 
-/// Returns the listener's output once it has released the ports. A command that lost its network may have left one running.
+/// Returns the listener's output once it has released the ports, and the firewall is as before. A command that lost its network may have left one running.
 pub(super) async fn stop_listener(host: &Host) -> Result<String> {
     host.run(STOP, &[LIFELINE]).await
 }
@@ -52,11 +54,18 @@ pub(super) async fn check(
         lifeline: LIFELINE.into(),
     })?;
     all(hosts, async |index, host| {
-        let Some(program) = listener(index) else {
-            return Ok(());
-        };
-        host.report("checking its ports");
-        host.run(LISTEN, &[LIFELINE, program, &listen]).await.map(drop)
+        if let Some(program) = listener(index) {
+            host.report("checking its ports");
+            host.run(LISTEN, &[LIFELINE, program, &listen]).await?;
+        }
+        firewall::admit_probes(
+            host,
+            survey,
+            &survey.servers[index],
+            &candidates.concat(),
+            LIFELINE,
+        )
+        .await
     })
     .await?;
 

@@ -251,16 +251,9 @@ impl<'a> Cluster<'a> {
         Ok(moves)
     }
 
-    /// An older leader responds with 403 if a newer node forwards a route that it lacks.
     async fn list_if_supported<T: DeserializeOwned>(&self, path: &str) -> Result<Option<Vec<T>>> {
         self.attempt(async |endpoint| match endpoint.get(path).await {
-            Err(error)
-                if error
-                    .downcast_ref()
-                    .is_some_and(|refused: &Refused| matches!(refused.status, 403 | 404 | 501)) =>
-            {
-                Ok(None)
-            }
+            Err(error) if Refused::is_unsupported(&error) => Ok(None),
             result => result,
         })
         .await

@@ -1,21 +1,22 @@
 //! The steps of the command, and what it prints about the cluster.
 
 use super::cluster::{Cluster, RENEWAL_INTERVAL};
+use super::downgrade::ensure_compatible;
 use super::folder::{self, Holder};
 use super::member::Member;
 use super::options::Options;
 use super::rollout::Rollout;
 use super::survey::{self, Survey, node_of};
 use crate::host::{Host, gather};
+use crate::install::Unpacked;
 use crate::ssh::printable;
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use futures_util::{StreamExt, stream};
 use shoal_api_types::durations;
 use shoal_api_types::swarm::{ClusterInfo, Node, Service};
 use shoal_cli_platform::{file, interruption};
-use shoal_node_core_provision::Build;
 use shoal_node_core_provision::upgrade::claim::{self, Claim};
-use shoal_node_core_provision::upgrade::{health, order, version};
+use shoal_node_core_provision::upgrade::{downgrade, health, order, version};
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -56,7 +57,7 @@ pub async fn run(options: &Options<'_>) -> Result<u8> {
     }
 
     let nodes = cluster.nodes().await?;
-    let planned = survey.plan(&nodes)?;
+    let planned = survey.plan(&nodes, options)?;
     let lengthen = !planned.is_empty() && nodes.iter().any(claim::needs_long_grace);
     let (mut waiting, mut backup) = (Vec::new(), None);
     if !planned.is_empty() {
@@ -64,12 +65,26 @@ pub async fn run(options: &Options<'_>) -> Result<u8> {
             survey.reaches_manager,
             "the backup needs a manager\nfix: name a manager too, or select one with --context"
         );
+        if let Some(member) = planned.iter().find(|member| survey::goes_back(&nodes, member)) {
+            // Only the package can report which features it has.
+            waiting = try_packages(&planned, options).await?;
+            ensure_compatible(cluster, &waiting)
+                .await
+                .map_err(|error| anyhow!("{error:#}\nNo node was changed."))?;
+            let earlier = &member.package.version;
+            println!("This goes back to {earlier}. The cluster has used no feature that it lacks.");
+            if let Some(warning) = downgrade::warning(earlier) {
+                eprintln!("WARNING: {warning}");
+            }
+        }
         print_plan(cluster, &swarm, &nodes, &planned, lengthen).await?;
         if options.dry_run {
             return Ok(0);
         }
         (options.confirm)("Upgrade these nodes?")?;
-        waiting = try_packages(&planned, options).await?;
+        if waiting.is_empty() {
+            waiting = try_packages(&planned, options).await?;
+        }
         let saved = folder::back_up(cluster, &options.backup_folder)
             .await
             .with_context(|| {
@@ -153,7 +168,7 @@ pub async fn run(options: &Options<'_>) -> Result<u8> {
 async fn try_packages<'a>(
     planned: &[&'a Member<'a>],
     options: &Options<'_>,
-) -> Result<Vec<(&'a Member<'a>, Build)>> {
+) -> Result<Vec<(&'a Member<'a>, Unpacked)>> {
     for member in planned {
         options.release.fetch(&member.package.file).await?;
     }
@@ -249,7 +264,7 @@ async fn repair_without_quorum(survey: &Survey<'_>, options: &Options<'_>, cause
         );
         ensure!(
             version::release(wanted) >= version::release(former),
-            "{host}: it ran {former}, and a downgrade to {wanted} is not supported"
+            "{host}: it ran {former}, and cannot go back to {wanted} while the cluster does not respond\nfix: first repair it with `shoal swarm upgrade --from FOLDER_OF_{former} {host}`"
         );
         (options.confirm)(&format!("Install {wanted} on {host}?"))?;
         try_packages(&[member], options).await?;

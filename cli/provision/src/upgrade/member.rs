@@ -3,9 +3,10 @@
 use super::cluster::POLL_INTERVAL;
 use super::options::Options;
 use crate::host::Host;
+use crate::install::Unpacked;
 use anyhow::{Context, Error, Result, bail, ensure};
 use shoal_api_types::durations;
-use shoal_node_core_provision::{Build, Facts, Package};
+use shoal_node_core_provision::{Facts, Package};
 use std::time::Instant;
 use tokio::time::sleep;
 
@@ -109,13 +110,13 @@ impl<'a> Member<'a> {
     }
 
     /// Copies the package, and tries its daemon on the host's settings. Changes nothing.
-    pub async fn try_package(&self, options: &Options<'_>) -> Result<Build> {
+    pub async fn try_package(&self, options: &Options<'_>) -> Result<Unpacked> {
         let unpacked = self.host.unpack(&options.release, &self.package).await?;
         self.host
             .run(VALIDATE, &[&unpacked.shoal])
             .await
             .context("the new shoald does not accept this host's settings")?;
-        Ok(unpacked.build)
+        Ok(unpacked)
     }
 
     pub async fn mark(&self) -> Result<()> {

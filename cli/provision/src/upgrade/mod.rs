@@ -5,6 +5,7 @@
 
 mod cluster;
 mod command;
+mod downgrade;
 mod folder;
 mod member;
 mod options;

@@ -12,6 +12,8 @@ pub struct Options<'a> {
     pub hosts: Vec<Destination>,
     pub context: &'a Client,
     pub release: Release,
+    /// Whether the user chose the release with `--from`.
+    pub is_release_named: bool,
     /// For the client's records.
     pub folder: PathBuf,
     pub backup_folder: PathBuf,

@@ -1,9 +1,11 @@
 //! Upgrades one node after the other, while this command has the cluster's claim.
 
 use super::cluster::{Cluster, Endpoint, POLL_INTERVAL, retry};
+use super::downgrade;
 use super::member::Member;
 use super::options::Options;
 use super::survey::{node_of, pending};
+use crate::install::Unpacked;
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use shoal_api_types::durations;
 use shoal_api_types::monitor::StatusResponse;
@@ -23,8 +25,8 @@ pub struct Rollout<'a> {
     pub cluster: &'a Cluster<'a>,
     pub options: &'a Options<'a>,
     pub holder: &'a str,
-    /// Each with the build in its package.
-    pub waiting: Vec<(&'a Member<'a>, Build)>,
+    /// Each with its tried package.
+    pub waiting: Vec<(&'a Member<'a>, Unpacked)>,
     /// The node that is being upgraded, or has failed.
     pub current: Option<&'a Member<'a>>,
     /// Each with its daemon's process.
@@ -46,14 +48,18 @@ impl<'a> Rollout<'a> {
     async fn upgrade_all(&mut self) -> Result<()> {
         while !self.waiting.is_empty() {
             let index = self.choose().await?;
-            let (member, build) = self.waiting[index].clone();
+            let (member, package) = self.waiting[index].clone();
             // A lost connection takes the copy with it, and the checks must be fresh when the installer starts.
             member
                 .host
                 .upload(&self.options.release, &member.package)
                 .await
                 .map_err(|error| member.host.named(error))?;
-            self.upgrade(member, &build).await?;
+            // One of the first two is a manager, which keeps newer features off from then on.
+            if self.done.len() < 2 {
+                downgrade::ensure_compatible(self.cluster, &self.waiting).await?;
+            }
+            self.upgrade(member, &package.build).await?;
             self.waiting.remove(index);
         }
         Ok(())

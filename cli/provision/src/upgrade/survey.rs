@@ -5,10 +5,10 @@ use super::folder;
 use super::member::Member;
 use super::options::Options;
 use crate::host::{Host, gather};
-use anyhow::{Context, Error, Result, bail, ensure};
+use anyhow::{Context, Error, Result, anyhow, bail};
 use futures_util::future::join_all;
 use shoal_api_types::swarm::Node;
-use shoal_node_core_provision::upgrade::{order, version};
+use shoal_node_core_provision::upgrade::{downgrade, order, version};
 use shoal_node_core_provision::{Destination, SSH_LABEL};
 
 pub struct Survey<'a> {
@@ -38,6 +38,14 @@ pub async fn destinations(options: &Options<'_>) -> Result<Vec<Destination>> {
                 .collect();
         }
     };
+    // The former node of a reinstalled host may still be listed.
+    let live: Vec<_> = nodes
+        .iter()
+        .filter(|node| order::is_up(node))
+        .filter_map(Destination::of)
+        .collect();
+    let is_taken_over = |own: Destination| live.iter().any(|other| other.is_same_host(&own));
+    nodes.retain(|node| order::is_up(node) || !Destination::of(node).is_some_and(is_taken_over));
     nodes.sort_by(|a, b| a.description.hostname.cmp(&b.description.hostname));
     gather(nodes.iter().map(|node| {
         let name = node.description.hostname.escape_debug();
@@ -104,9 +112,9 @@ impl<'a> Survey<'a> {
     }
 
     /// The members that need the package, in the planned order.
-    pub fn plan(&self, nodes: &[Node]) -> Result<Vec<&Member<'a>>> {
+    pub fn plan(&self, nodes: &[Node], options: &Options<'_>) -> Result<Vec<&Member<'a>>> {
         let needed = self.members.iter().map(|member| {
-            Ok(needs_package(nodes, member)
+            Ok(needs_package(nodes, member, options)
                 .map_err(|error| member.host.named(error))?
                 .then_some(member))
         });
@@ -132,13 +140,25 @@ pub fn node_of<'n>(nodes: &'n [Node], member: &Member<'_>) -> Result<&'n Node> {
     )
 }
 
-fn needs_package(nodes: &[Node], member: &Member<'_>) -> Result<bool> {
+pub fn goes_back(nodes: &[Node], member: &Member<'_>) -> bool {
+    node_of(nodes, member).is_ok_and(|node| {
+        version::is_downgrade(
+            nodes,
+            node,
+            &member.facts,
+            member.is_unfinished,
+            &member.package.version,
+        )
+    })
+}
+
+fn needs_package(nodes: &[Node], member: &Member<'_>, options: &Options<'_>) -> Result<bool> {
     let (node, wanted) = (node_of(nodes, member)?, &member.package.version);
     let running = version::build_of(node)
         .context("it runs a release before 0.3.0\nfix: upgrade this cluster by hand")?;
-    ensure!(
-        !version::is_downgrade(nodes, node, &member.facts, member.is_unfinished, wanted),
-        "it runs {running}, which is newer than {wanted}, and a downgrade is not supported\nfix: name a newer release with --from"
-    );
+    if goes_back(nodes, member) {
+        downgrade::check_host(&member.facts, wanted, options.is_release_named)
+            .map_err(|why| anyhow!("it runs {running}, which is newer than {wanted}, and {why}"))?;
+    }
     Ok(member.is_unfinished || !version::is_current(node, &member.facts, wanted))
 }

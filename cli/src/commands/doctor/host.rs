@@ -4,6 +4,7 @@ use super::daemon;
 use super::processes::{self, entries, is_root, read};
 use crate::login::Login;
 use shoal_api_client::Client;
+use shoal_api_types::backup::restic::bundled_with;
 use shoal_node_core_doctor::{Daemon, Disk, Facts, Firewall, Kernel, Observed, Units, User, UserManager};
 use shoal_node_core_host::conditions::Space;
 use shoal_node_core_host::docker_paths;
@@ -11,6 +12,7 @@ use shoal_node_kubernetes::Programs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -23,6 +25,7 @@ pub async fn gather(client: &Client, socket: &Path, data_root: Option<&str>) -> 
     let mut facts = Facts {
         kernel: kernel().await,
         firewall: firewall().await,
+        restic: restic().await,
         now: crate::format::unix_now(),
         ..Facts::default()
     };
@@ -110,7 +113,11 @@ fn observed<T>(result: io::Result<T>) -> Observed<T> {
 }
 
 async fn output<T>(line: &str, parse: fn(String) -> T) -> Observed<T> {
-    let mut command = tokio::process::Command::from(Programs::from_environment().command(line));
+    output_of(Programs::from_environment().command(line), line, parse).await
+}
+
+async fn output_of<T>(command: Command, line: &str, parse: fn(String) -> T) -> Observed<T> {
+    let mut command = tokio::process::Command::from(command);
     match tokio::time::timeout(PROGRAM_TIMEOUT, command.kill_on_drop(true).output()).await {
         Err(_) => Observed::Failed(format!("`{line}` did not end within {PROGRAM_TIMEOUT:?}")),
         Ok(Ok(ended)) if !ended.status.success() => Observed::Failed(format!(
@@ -119,6 +126,13 @@ async fn output<T>(line: &str, parse: fn(String) -> T) -> Observed<T> {
         )),
         Ok(ended) => observed(ended.map(|ended| parse(String::from_utf8_lossy(&ended.stdout).into()))),
     }
+}
+
+async fn restic() -> Observed<String> {
+    let bundled = std::env::current_exe().ok().and_then(|own| bundled_with(&own));
+    let mut command = Command::new(bundled.filter(|path| path.exists()).unwrap_or("restic".into()));
+    command.arg("version");
+    output_of(command, "restic version", String::from).await
 }
 
 async fn kernel() -> Kernel {

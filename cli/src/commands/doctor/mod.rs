@@ -1,23 +1,23 @@
-//! `shoal doctor`: gathers this host's facts, and prints what `node/core/doctor` finds in them. It changes nothing.
+//! `shoal doctor`: gathers the facts of this host or of a cluster, and prints what `node/core/doctor` finds in them. It changes nothing.
 
+mod cluster;
 #[cfg(target_os = "linux")]
 mod daemon;
 #[cfg(target_os = "linux")]
 pub mod host;
 #[cfg(target_os = "linux")]
 mod processes;
-#[cfg(target_os = "linux")]
 mod report;
 
 use crate::format::Listing;
-use crate::leaf::{Leaf, linux_only};
+use crate::leaf::Leaf;
 use crate::parse::{one, switch};
 
 pub fn leaf() -> Leaf {
     Leaf {
         path: &["doctor"],
         also: &[],
-        about: "Check this host, and print the fix for each finding",
+        about: "Check this host or a cluster, and print the fix for each finding",
         args: |c| {
             c.arg(Listing::format_arg())
                 .arg(one(
@@ -26,10 +26,14 @@ pub fn leaf() -> Leaf {
                     "Check this directory's disk (default: the daemon's data root)",
                 ))
                 .arg(switch(
+                    "cluster",
+                    "Check all nodes and the production checklist (default with a remote context)",
+                ))
+                .arg(switch(
                     "strict",
                     "Exit with 1 for warnings too, not only for errors",
                 ))
         },
-        run: linux_only!(report::run),
+        run: |s, m| Box::pin(report::run(s, m)),
     }
 }

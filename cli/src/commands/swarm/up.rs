@@ -2,14 +2,16 @@
 
 use super::hosts;
 use crate::exit::Exit;
+use crate::failover;
 use crate::leaf::Leaf;
 use crate::parse::{name, names, number, on, one, required, text};
 use crate::settings;
 use crate::terminal::confirm_if_interactive;
 use anyhow::{Result, anyhow, ensure};
 use clap::ArgMatches;
-use shoal_api_client::{Client, Context, Contexts, Error};
+use shoal_api_client::{Client, Context, Error};
 use shoal_api_types::swarm::Node;
+use shoal_api_types::system::Info;
 use shoal_cli_platform::interruption;
 use shoal_cli_provision::Host;
 use shoal_cli_provision::up::{Options, Plan, probe};
@@ -19,8 +21,15 @@ use std::time::Duration;
 
 const CONTEXT: &str = "swarm";
 const DESCRIPTION: &str = "Shoal cluster";
-/// Includes the user's answers to ssh's prompts.
-const CONTEXT_TIMEOUT: Duration = Duration::from_secs(300);
+const HELP: &str = "\
+Checks the hosts and shows its plan. It then installs Shoal, opens ufw, firewalld or iptables to the other nodes, forms the
+cluster and writes a context. A new cluster on public addresses is encrypted.
+
+To add a host, or to replace the node of one that was reinstalled, name a member and then that host.
+
+Examples:
+  shoal swarm up root@a root@b root@c
+  shoal swarm up --from target/package --dry-run admin@a admin@d:2222";
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -28,27 +37,29 @@ pub fn leaf() -> Leaf {
         also: &[],
         about: "Install Shoal on hosts over ssh, and form a cluster of them or add them to one",
         args: |c| {
-            names(c, "[USER@]HOST[:PORT]").args([
-                hosts::from_arg(),
-                one(
-                    "managers",
-                    "int",
-                    "Number of managers (default: 1, from three nodes 3, from ten 5)",
-                )
-                .value_parser(["1", "3", "5", "7"]),
-                one(
-                    "advertise-addr",
-                    "string",
-                    "Interface or subnet by which the hosts reach each other (default: a private one)",
-                ),
-                one(
-                    "context",
-                    "string",
-                    "Name of the Docker context to write (default \"swarm\")",
-                ),
-                hosts::dry_run_arg(),
-                hosts::yes_arg(),
-            ])
+            names(c, "[USER@]HOST[:PORT]")
+                .args([
+                    hosts::from_arg(),
+                    one(
+                        "managers",
+                        "int",
+                        "Number of managers (default: 1, from three nodes 3, from ten 5)",
+                    )
+                    .value_parser(["1", "3", "5", "7"]),
+                    one(
+                        "advertise-addr",
+                        "string",
+                        "Interface or subnet by which the hosts reach each other (default: a private one)",
+                    ),
+                    one(
+                        "context",
+                        "string",
+                        "Name of the Docker context to write (default \"swarm\")",
+                    ),
+                    hosts::dry_run_arg(),
+                    hosts::yes_arg(),
+                ])
+                .after_help(HELP)
         },
         run: |s, m| Box::pin(run(&s.client, m)),
     }
@@ -75,8 +86,14 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
     let contexts = settings::contexts()?;
     let (stored, current) = (contexts.list()?, contexts.current()?);
 
-    let (plan, context) = phase("No host was changed.", async {
+    let (plan, mut context) = phase("No host was changed.", async {
         let plan = Plan::new(&destinations, &options).await?;
+        if plan.creates_cluster() {
+            let is_meant = |context: &&Context| text(m, "context").is_none_or(|name| name == context.name);
+            for context in stored.iter().filter(is_meant) {
+                ensure_no_former_manager(context, &destinations)?;
+            }
+        }
         let context = choose_context(
             &stored,
             text(m, "context"),
@@ -105,21 +122,31 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
         async {
             println!();
             let ids = plan.apply().await?;
+            plan.remove_former_nodes(&ids).await?;
+            let nodes = plan.nodes().await?;
+            // Through the open connection, because firewalls limit the rate of logins.
+            let endpoint = plan.host_at(&context.host);
+            if let Some(host) = endpoint {
+                let info: Info = host.get("/info").await.map_err(|error| host.named(error))?;
+                failover::learn(&mut context, &info.swarm, &nodes);
+            }
             // Before the probe, so that a failure can be examined through it.
             if !stored.contains(&context) {
                 contexts.save(&context)?;
             }
             plan.probe_overlay(&ids).await?;
-            println!("\n{}", summary(&plan.nodes().await?));
+            println!("\n{}", summary(&nodes));
             let name = &context.name;
-            if let Some(obstacle) = obstacle(plan.gateway()).await? {
+            println!("Before you rely on it, see what `shoal --context {name} doctor` advises.");
+            if let Some(host) = endpoint
+                && let Some(obstacle) = obstacle(host).await?
+            {
                 eprintln!(
                     "WARNING: {}: the context {name} does not work yet, because {obstacle}",
-                    plan.gateway().destination
+                    host.destination
                 );
                 return Ok(0);
             }
-            verify(&contexts, &context).await?;
             let is_overridden = ["DOCKER_HOST", "DOCKER_CONTEXT"]
                 .into_iter()
                 .filter_map(settings::env)
@@ -138,6 +165,22 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
         },
     )
     .await
+}
+
+/// A reinstalled host that is named alone would start a second cluster, and take over the context of the first.
+fn ensure_no_former_manager(context: &Context, named: &[Destination]) -> Result<()> {
+    let servers = failover::servers(context);
+    let managers = servers.iter().filter_map(|url| url.parse::<Destination>().ok());
+    let (former, others): (Vec<_>, Vec<_>) =
+        managers.partition(|one| named.iter().any(|host| host.is_same_host(one)));
+    let Some((former, other)) = former.first().zip(others.first()) else {
+        return Ok(());
+    };
+    let named = Vec::from_iter(named.iter().map(Destination::to_string)).join(" ");
+    Err(anyhow!(
+        "{former}: it was a manager of the context {}, and none of the named hosts is in that cluster\n    fix: to replace its node, run `shoal swarm up {other} {named}`; for a new cluster, add --context NEW_NAME",
+        context.name
+    ))
 }
 
 fn summary(nodes: &[Node]) -> String {
@@ -226,17 +269,6 @@ async fn obstacle(host: &Host) -> Result<Option<&'static str>> {
     }
     let has_docker = host.output("has docker", &[], &[]).await?.code == 0;
     Ok((!has_docker).then_some("the host has no docker command\n    fix: run `shoal swarm upgrade HOST`, or install the docker CLI there"))
-}
-
-async fn verify(contexts: &Contexts, context: &Context) -> Result<()> {
-    let Context { name, host, .. } = context;
-    let mut client = Client::new(contexts.target(name)?)?;
-    let result = tokio::time::timeout(CONTEXT_TIMEOUT, client.negotiate()).await;
-    ensure!(
-        matches!(result, Ok(Ok(_))),
-        "could not connect through the context {name}\n    fix: make `ssh {host} docker version` work. If ssh shares connections, `ssh -O exit {host}` applies the user's new group. If that host is gone, run `shoal context rm {name}`"
-    );
-    Ok(())
 }
 
 async fn is_absent(engine: &Client) -> bool {

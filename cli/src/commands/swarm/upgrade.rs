@@ -18,6 +18,8 @@ running. It stops at the first node that is not healthy afterwards; repeat the c
 Without hosts it upgrades all nodes of the current context, at the addresses that `shoal swarm up` recorded. With hosts,
 as [USER@]HOST[:PORT], it upgrades only those.
 
+To go back, name the earlier release with --from. That works until the cluster uses a feature which that release lacks.
+
   shoal swarm upgrade --from ./release
   shoal swarm upgrade --from ./release root@a root@b admin@c";
 
@@ -59,6 +61,7 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             })?,
         context: &s.client,
         release: Release::open(text(m, "from")).await?,
+        is_release_named: text(m, "from").is_some(),
         folder: own.join("upgrades"),
         backup_folder: text(m, "backup-dir").map_or_else(|| own.join("backups"), Into::into),
         dry_run: on(m, "dry-run"),

@@ -50,6 +50,9 @@ pub(crate) async fn require(ledger: &Ledger, scope: Scope, level: FeatureLevel, 
         *required = level;
         let mut changed = Cluster::clone(cluster);
         changed.required_levels = levels;
+        if level > FeatureLevel::V7 {
+            changed.first_uses.push((level, feature.into()));
+        }
         let write = Write::Update {
             object: changed.into(),
             touched: cluster.meta.touched,

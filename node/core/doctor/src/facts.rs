@@ -48,6 +48,8 @@ pub struct Facts {
     /// `timedatectl show`.
     pub clock: Observed<String>,
     pub disk: Observed<Disk>,
+    /// `restic version`, of the one that the daemon would run.
+    pub restic: Observed<String>,
     /// `None` for root.
     pub user: Option<User>,
 }

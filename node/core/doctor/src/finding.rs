@@ -26,8 +26,19 @@ pub struct Finding {
     pub fix: String,
 }
 
+impl Finding {
+    /// Names the check in its findings. `passed` is the text for a check that found nothing.
+    pub fn of_check(name: &str, mut found: Vec<Finding>, passed: &str) -> Vec<Finding> {
+        if found.is_empty() {
+            found.push(Status::Ok.finding(passed, ""));
+        }
+        found.iter_mut().for_each(|finding| finding.check = name.into());
+        found
+    }
+}
+
 impl Status {
-    pub(crate) fn finding(self, message: impl Into<String>, fix: impl Into<String>) -> Finding {
+    pub fn finding(self, message: impl Into<String>, fix: impl Into<String>) -> Finding {
         Finding {
             check: String::new(),
             status: self,

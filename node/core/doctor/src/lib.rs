@@ -1,7 +1,8 @@
-//! The decisions of `shoal doctor`: from a host's [`Facts`] to [`Finding`]s, each with its fix.
+//! The decisions of `shoal doctor`: from a host's [`Facts`] or a [`cluster`]'s state to [`Finding`]s, each with its fix.
 //!
 //! This crate reads no file and runs no program. The CLI gathers the facts and prints the findings.
 
+pub mod cluster;
 mod daemon;
 mod docker;
 mod facts;
@@ -21,7 +22,7 @@ pub use finding::{Finding, Status};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// A name, the check, and the text for a check that finds nothing.
-const CHECKS: [(&str, Check, &str); 10] = [
+const CHECKS: [(&str, Check, &str); 11] = [
     ("kernel", kernel::version, "the version is supported"),
     ("modules", kernel::modules, "all required modules are available"),
     (
@@ -55,6 +56,7 @@ const CHECKS: [(&str, Check, &str); 10] = [
         rootless::check,
         "this user can run a daemon without root",
     ),
+    ("restic", resources::restic, "its version can run backups"),
     ("daemon", daemon::check, "running"),
 ];
 
@@ -65,14 +67,7 @@ pub fn examine(facts: &Facts) -> Vec<Finding> {
         if (name == "rootless" && facts.user.is_none()) || (name == "docker" && facts.rootless().is_some()) {
             continue;
         }
-        let mut found = check(facts);
-        if found.is_empty() {
-            found.push(Status::Ok.finding(passed, ""));
-        }
-        all.extend(found.into_iter().map(|finding| Finding {
-            check: name.into(),
-            ..finding
-        }));
+        all.extend(Finding::of_check(name, check(facts), passed));
     }
     all
 }

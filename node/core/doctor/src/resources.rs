@@ -1,7 +1,8 @@
-//! Ports, the clock and the disk.
+//! Ports, the clock, the disk and restic.
 
-use crate::Status::{Error, Skipped, Warning};
-use crate::{Disk, Facts, Finding};
+use crate::Status::{Error, Note, Skipped, Warning};
+use crate::{Disk, Facts, Finding, Observed};
+use shoal_api_types::backup::restic::{HOW_TO_INSTALL, check_version};
 use shoal_node_core_host::conditions::Detector;
 
 /// The start of 2026, before the first release.
@@ -62,6 +63,20 @@ pub(crate) fn clock(facts: &Facts) -> Vec<Finding> {
             )
         }),
     }]
+}
+
+/// Only a note, because a host without backups needs none.
+pub(crate) fn restic(facts: &Facts) -> Vec<Finding> {
+    let error = match &facts.restic {
+        Observed::Known(output) => check_version(output).err(),
+        Observed::Failed(error) => Some(format!("could not run restic: {error}")),
+        Observed::Absent => Some("restic is not installed".into()),
+        Observed::NeedsRoot => return Vec::from_iter(facts.restic.skipped("restic")),
+    };
+    Vec::from_iter(error.map(|error| {
+        let cause = error.trim_end_matches(HOW_TO_INSTALL).trim_end_matches(": ");
+        Note.finding(format!("backups cannot run here: {cause}"), HOW_TO_INSTALL)
+    }))
 }
 
 pub(crate) fn disk(facts: &Facts) -> Vec<Finding> {

@@ -53,6 +53,7 @@ fn findings(change: Change) -> String {
             warnings: vec!["WARNING: No swap limit support".into()],
             ..Running::default()
         }),
+        restic: Known("restic 0.18.0 compiled with go".into()),
         now: 1_800_000_000,
         clock: Known("NTPSynchronized=yes\n".into()),
         disk: disk(20 << 30, 0xef53),
@@ -162,4 +163,13 @@ fn a_user_is_warned_only_about_a_daemon_of_their_own() {
     ] {
         assert!(found.contains(text), "no {text:?} in {found}");
     }
+}
+
+#[test]
+fn an_old_or_missing_restic_is_a_note() {
+    assert_eq!(
+        findings(|f| f.restic = Known("restic 0.14.0".into())),
+        "Note backups cannot run here: restic 0.14.0 is too old"
+    );
+    assert!(findings(|f| f.restic = Observed::Absent).ends_with("restic is not installed"));
 }

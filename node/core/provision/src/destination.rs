@@ -1,5 +1,6 @@
 //! A host as the user names it.
 
+use shoal_api_types::swarm::Node;
 use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
@@ -17,6 +18,16 @@ pub struct Destination {
 }
 
 impl Destination {
+    /// Reads the node's [`SSH_LABEL`].
+    pub fn of(node: &Node) -> Option<Destination> {
+        node.spec.annotations.labels.get(SSH_LABEL)?.parse().ok()
+    }
+
+    /// Ignores the user.
+    pub fn is_same_host(&self, other: &Destination) -> bool {
+        self.host == other.host && self.port.unwrap_or(22) == other.port.unwrap_or(22)
+    }
+
     /// The last arguments of `ssh` before the command.
     pub fn ssh_args(&self) -> Vec<String> {
         let port = self.port.iter().flat_map(|port| ["-p".into(), port.to_string()]);

@@ -3,6 +3,7 @@
 use crate::package::Format;
 use ipnet::Ipv4Net;
 use shoal_api_types::system::Info;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::Ipv4Addr;
 
@@ -22,10 +23,17 @@ pub struct Facts {
     pub addresses: Vec<Address>,
     /// The host's end of the ssh connection.
     pub ssh_address: Option<Ipv4Addr>,
+    /// The addresses that the client's ssh resolves the host to. Behind NAT they are on no interface.
+    pub dialed: Vec<Ipv4Addr>,
     /// The login user, if that is neither root nor in the group `docker`.
     pub user_without_access: Option<String>,
-    /// `ufw` or `firewalld`, if it is active.
+    /// `ufw`, `firewalld` or `iptables`, if it closes ports by default.
     pub firewall: Option<String>,
+    /// The file from which iptables' rules are loaded at boot.
+    pub iptables_file: Option<String>,
+    pub lacks_iptables_chain: bool,
+    /// The addresses to which earlier commands opened the cluster's ports.
+    pub open_to: BTreeSet<Ipv4Addr>,
     /// The format of the host's package manager.
     pub native_format: Option<Format>,
     /// How Shoal was installed; `None` also for programs that were copied by hand.
@@ -35,7 +43,10 @@ pub struct Facts {
     pub is_half_installed: bool,
     /// The `shoald` on disk, if it can be run.
     pub installed: Option<Build>,
+    /// That of the `shoald` on disk.
+    pub feature_level: Option<u32>,
     pub data_root: String,
+    pub data_format: Option<String>,
     pub engine_id: Option<String>,
     pub has_swarm_state: bool,
     /// Whether a `shoald` process exists.
@@ -93,7 +104,13 @@ impl Facts {
             addresses: all("address").filter_map(|line| Address::parse(&line)).collect(),
             ssh_address: one("connection").and_then(|line| line.split(' ').nth(2)?.parse().ok()),
             user_without_access: one("user-without-access"),
+            dialed: Vec::new(),
             firewall: one("firewall"),
+            iptables_file: one("iptables-file"),
+            lacks_iptables_chain: has("lacks-iptables-chain"),
+            open_to: all("open-to").filter_map(|text| text.parse().ok()).collect(),
+            feature_level: one("installed").map(|line| Build::feature_level(&line)),
+            data_format: one("data-format"),
             native_format: format("native-format"),
             installed_format: format("installed-format"),
             package_version: one("package-version"),
@@ -124,6 +141,20 @@ impl Address {
 }
 
 impl Build {
+    /// Reads the output of `shoald --version`, which has the level from 8 on. Returns 0 for releases before 0.4.0.
+    pub fn feature_level(line: &str) -> u32 {
+        let printed = line
+            .trim()
+            .split(", ")
+            .find_map(|part| part.strip_prefix("feature level ")?.parse().ok());
+        let is_known = Build::parse(line).is_some_and(|build| {
+            !["0.1.", "0.2.", "0.3."]
+                .iter()
+                .any(|old| build.version.starts_with(old))
+        });
+        printed.unwrap_or(if is_known { 7 } else { 0 })
+    }
+
     /// Reads the output of `shoald --version`.
     pub fn parse(line: &str) -> Option<Build> {
         let mut parts = line.trim().strip_prefix("shoald ")?.split(", ");

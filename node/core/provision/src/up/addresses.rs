@@ -1,9 +1,10 @@
 //! The address that each host advertises: the best one at which the others' probes arrived.
 
 use super::report::Report;
-use super::survey::{CONTROL_PORT, Server, Survey};
-use crate::facts::Address;
+use super::survey::{CONTROL_PORT, Server, Survey, addresses_of};
+use crate::facts::{Address, Facts};
 use ipnet::Ipv4Net;
+use shoal_node_core_doctor::cluster::{is_encrypted as is_encrypted_cluster, is_private};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -23,9 +24,51 @@ pub struct Probes {
     pub arrived: BTreeSet<(usize, SocketAddrV4)>,
 }
 
-/// Includes 100.64.0.0/10, which VPNs use.
-fn is_private(address: Ipv4Addr) -> bool {
-    address.is_private() || matches!(address.octets(), [100, 64..128, ..])
+/// A private address on the public interface, such as DigitalOcean's anchor address, is on no private network.
+fn is_anchor(facts: &Facts, address: &Address) -> bool {
+    let is_public_sibling =
+        |other: &Address| other.interface == address.interface && !is_private(other.net.addr());
+    is_private(address.net.addr())
+        && address.interface != "unknown"
+        && facts.addresses.iter().any(is_public_sibling)
+}
+
+/// The public address of a host behind one-to-one NAT. Hosts that share one have only forwarded ports.
+fn translated(survey: &Survey, facts: &Facts) -> Option<Address> {
+    let is_unique = |ip: &Ipv4Addr| {
+        survey
+            .servers
+            .iter()
+            .filter(|other| other.facts.dialed.contains(ip))
+            .count()
+            == 1
+    };
+    let ip = facts
+        .dialed
+        .iter()
+        .find(|ip| !is_private(**ip) && is_unique(ip))?;
+    facts
+        .addresses
+        .iter()
+        .all(|own| is_private(own.net.addr()))
+        .then(|| Address {
+            interface: String::new(),
+            net: (*ip).into(),
+        })
+}
+
+/// Whether the cluster encrypts all overlay traffic. A new one does if any of its addresses is public.
+pub fn is_encrypted(survey: &Survey, chosen: &[Ipv4Addr]) -> bool {
+    match survey.cluster() {
+        Some(cluster) => is_encrypted_cluster(cluster),
+        None => {
+            survey
+                .servers
+                .iter()
+                .all(|server| server.is_new() && server.can_encrypt)
+                && !chosen.iter().copied().all(is_private)
+        }
+    }
 }
 
 /// The possible addresses of each host, the best first. `selector` is an interface or a subnet.
@@ -57,7 +100,7 @@ pub fn candidates(survey: &Survey, selector: Option<&str>, report: &mut Report) 
                         .any(|prefix| interface.starts_with(prefix))
             }
         };
-        is_selected && !ip.is_loopback() && !ip.is_link_local() && hosts_in(ip.into()) == 1
+        is_selected && !ip.is_loopback() && !ip.is_link_local() && hosts_in(ip.into()) <= 1
     };
     let in_use: Vec<Ipv4Addr> = survey.servers.iter().filter_map(Server::advertised).collect();
     // Each criterion has the same value on all hosts of a subnet, so that they agree.
@@ -69,6 +112,7 @@ pub fn candidates(survey: &Survey, selector: Option<&str>, report: &mut Report) 
         (
             Reverse((
                 has_members,
+                in_use.iter().any(|ip| is_private(*ip) == is_private(net.addr())),
                 net.addr().is_private(),
                 is_private(net.addr()),
                 hosts_in(*net),
@@ -81,16 +125,17 @@ pub fn candidates(survey: &Survey, selector: Option<&str>, report: &mut Report) 
         if !server.is_new() {
             return Vec::from_iter(server.advertised());
         }
-        let mut nets: Vec<Ipv4Net> = server
+        let translated = translated(survey, &server.facts);
+        let mut usable: Vec<&Address> = server
             .facts
             .addresses
             .iter()
+            .chain(&translated)
             .filter(is_usable)
-            .map(|address| address.net)
             .collect();
         // The sort is stable, so a subnet's primary address stays before its floating ones.
-        nets.sort_by_key(rank);
-        if nets.is_empty() {
+        usable.sort_by_key(|address| (is_anchor(&server.facts, address), rank(&address.net)));
+        if usable.is_empty() {
             let all = list(
                 server
                     .facts
@@ -105,7 +150,11 @@ pub fn candidates(survey: &Survey, selector: Option<&str>, report: &mut Report) 
                 "connect the hosts by a private network or VPN, and name its interface or subnet with --advertise-addr",
             );
         }
-        nets.iter().take(CANDIDATES_MAX).map(Ipv4Net::addr).collect()
+        usable
+            .iter()
+            .take(CANDIDATES_MAX)
+            .map(|address| address.net.addr())
+            .collect()
     };
     survey.servers.iter().map(of).collect()
 }
@@ -154,6 +203,7 @@ pub fn choose(
             .unwrap_or(Ipv4Addr::UNSPECIFIED)
     };
     let chosen: Vec<Ipv4Addr> = candidates.iter().enumerate().map(best).collect();
+    let encrypts = is_encrypted(survey, &chosen);
     for (index, server) in survey
         .servers
         .iter()
@@ -161,11 +211,14 @@ pub fn choose(
         .filter(|(_, server)| server.is_new())
     {
         let address = chosen[index];
-        if !is_private(address) && (survey.servers.len() > 1) {
+        if !is_private(address) && survey.servers.len() > 1 && !encrypts {
             report.warn(
                 server,
-                "found no private address that the other hosts reach, and overlay traffic is not encrypted by default",
-                format!("open {plain}/udp only to the nodes and create networks with `--opt encrypted`, or add a private network"),
+                "its address is public, and the cluster does not encrypt overlay traffic",
+                match server.can_encrypt {
+                    true => "run `shoal swarm update --encrypt` afterwards",
+                    false => "run `shoal swarm upgrade` with 0.5.0 or later, and then `shoal swarm update --encrypt`",
+                },
             );
         }
         if !probes.senders.contains(&index) {
@@ -190,56 +243,36 @@ pub fn choose(
                     ""
                 }
             );
-            let sources = from.iter().map(|from| chosen[*from].to_string());
-            let unnamed = survey
-                .unnamed()
-                .filter_map(|node| node.status.addr.parse::<Ipv4Addr>().ok());
-            let sources: Vec<String> = sources
-                .chain(unnamed.map(|address| address.to_string()))
+            // If no probe arrived, it is not known which network the hosts share.
+            let sources = from.iter().flat_map(|from| match closed.len() == ports.len() {
+                true => &candidates[*from][..],
+                false => std::slice::from_ref(&chosen[*from]),
+            });
+            let sources: BTreeSet<Ipv4Addr> = sources
+                .copied()
+                .chain(survey.unnamed().flat_map(addresses_of))
                 .collect();
-            report.add(
-                *first != encrypted,
-                server,
-                &message,
-                &how_to_open(server, &closed, &sources.join(" ")),
+            let fix = format!(
+                "open them to {} in your provider's firewall or security group, and in any nftables rules of your own. Hosts that share a public address need a VPN",
+                list(sources.iter().map(Ipv4Addr::to_string))
             );
+            report.add(*first != encrypted || encrypts, server, &message, &fix);
         }
         for (name, manager) in
             managers(survey).filter(|(_, manager)| !probes.arrived.contains(&(index, *manager)))
         {
+            let first = match is_private(*manager.ip()) {
+                true => "attach this host to that private network or VPN, and ",
+                false => "",
+            };
             report.error(
                 server,
                 format!("it cannot reach the manager {name} at {manager}"),
-                format!("open {}/tcp, {plain}/udp and {encrypted}/udp on all nodes to {address}; see docs/security/firewall.md", manager.port()),
+                format!("{first}open {}/tcp, {plain}/udp and {encrypted}/udp of all nodes to it in your provider's firewall. To open a node's own firewall, name that node in this command", manager.port()),
             );
         }
     }
     chosen
-}
-
-fn how_to_open(server: &Server, closed: &[(u16, &str)], sources: &str) -> String {
-    let commands = |open: fn(&(u16, &str)) -> String| {
-        let lines: String = closed.iter().map(|port| format!("\n  {}", open(port))).collect();
-        format!(
-            "open them in your provider's firewall, and run this as root on the host:\nfor node in {sources}; do{lines}\ndone"
-        )
-    };
-    match server.facts.firewall.as_deref() {
-        Some("ufw") => {
-            commands(|(port, protocol)| format!("ufw allow from $node to any port {port} proto {protocol}"))
-        }
-        Some(_) => {
-            commands(|(port, protocol)| {
-                format!(
-                    "firewall-cmd --permanent --add-rich-rule=\"rule family=ipv4 source address=$node port port={port} protocol={protocol} accept\""
-                )
-            }) + "\nfirewall-cmd --reload"
-        }
-        None => format!(
-            "open them to {} in the firewalls of the host and of your provider, or choose a network without NAT with --advertise-addr",
-            sources.replace(' ', ", ")
-        ),
-    }
 }
 
 fn list(items: impl Iterator<Item = String>) -> String {

@@ -1,8 +1,10 @@
 //! What keeps a host out of the cluster, apart from the network.
 
+use super::replacement::{self, RENAME};
 use super::report::Report;
 use super::survey::{Server, Survey};
 use crate::facts::{Build, Facts};
+use crate::package::Format;
 use shoal_node_core_doctor::{self as doctor, Finding, Status};
 
 /// Certificates are valid from an hour before they are issued.
@@ -155,8 +157,6 @@ fn clones(server: &Server, earlier: &[Server], report: &mut Report) {
     }
 }
 
-const RENAME: &str = "run `hostnamectl set-hostname NAME` there, and restart shoald if it runs";
-
 /// The checks against the existing cluster.
 pub fn membership(survey: &Survey, report: &mut Report) {
     let members: Vec<&Server> = survey
@@ -166,7 +166,10 @@ pub fn membership(survey: &Survey, report: &mut Report) {
         .collect();
     let leave = "omit it, or run `shoal swarm leave` there first";
     // One host that was named by mistake must not pull the others into its cluster.
-    let is_intended = survey.servers.first().is_some_and(|first| !first.is_new())
+    let is_intended = survey
+        .servers
+        .first()
+        .is_some_and(|first| !first.is_new() || !replacement::predecessors(survey, first).is_empty())
         || members.len() * 2 > survey.servers.len();
     for server in &survey.servers {
         match survey.node(server) {
@@ -187,28 +190,7 @@ pub fn membership(survey: &Survey, report: &mut Report) {
                 );
             }
             Some(_) => {}
-            None => {
-                for node in survey
-                    .unnamed()
-                    .filter(|node| node.description.hostname == server.facts.hostname)
-                {
-                    let message = format!(
-                        "the cluster already has a node with the host name {}",
-                        server.facts.hostname
-                    );
-                    match node.status.state.as_str() {
-                        "ready" => report.error(server, message, RENAME),
-                        _ => report.warn(
-                            server,
-                            message + ", which is down",
-                            format!(
-                                "if this host replaces it, remove node {} as docs/operate/nodes.md describes",
-                                node.id
-                            ),
-                        ),
-                    }
-                }
-            }
+            None => replacement::check(survey, server, report),
         }
     }
 }
@@ -234,13 +216,17 @@ pub fn builds(servers: &[Server], packaged: &[Option<Build>], report: &mut Repor
             report.error(
                 server,
                 format!("it has Shoal {build}, but the cluster's version is {wanted}, and this command upgrades nothing"),
-                "run `shoal swarm upgrade HOST` for the older one, or name a matching release with --from",
+                match server.facts.installed_format {
+                    Some(Format::Deb) => "run `apt-get remove shoal` there, which keeps its data, and repeat this command",
+                    Some(Format::Rpm) => "run `rpm --erase shoal` there, which keeps its data, and repeat this command",
+                    _ => "install the cluster's version there as docs/start/install.md describes, and repeat this command",
+                },
             );
         } else if let Some(build) = packaged.as_ref().filter(|build| !accepted.contains(build)) {
             report.error(
                 server,
                 format!("its package has Shoal {build}, but the cluster's version is {wanted}"),
-                "run `shoal swarm upgrade` first, or name the cluster's release with --from",
+                "name the cluster's release with --from, or first run `shoal swarm upgrade HOST...` with the nodes that are up",
             );
         }
     }
@@ -250,6 +236,16 @@ pub fn builds(servers: &[Server], packaged: &[Option<Build>], report: &mut Repor
 pub fn findings(server: &Server, findings: &[Finding], report: &mut Report) {
     for finding in findings {
         let is_fatal = match finding.status {
+            // The plan opens the ports.
+            _ if server
+                .facts
+                .firewall
+                .as_ref()
+                .is_some_and(|name| finding.message.starts_with(name)) =>
+            {
+                continue;
+            }
+            Status::Note if finding.check == "restic" => false,
             // The plan starts the daemon again.
             Status::Error => !finding.message.starts_with("shoald.service"),
             // A single host works without these, but a cluster does not.

@@ -2,6 +2,10 @@
 
 pub mod addresses;
 pub mod checks;
+pub mod firewall;
+pub mod replacement;
+#[cfg(test)]
+mod replacement_tests;
 mod report;
 pub mod roles;
 mod survey;

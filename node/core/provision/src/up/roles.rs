@@ -1,5 +1,6 @@
 //! Which hosts become managers.
 
+use super::replacement::{former_role, is_replaced, predecessors};
 use super::survey::Survey;
 use shoal_api_types::labels::MANAGERS;
 
@@ -19,7 +20,7 @@ impl Step {
     }
 }
 
-/// One step for each host. No manager is demoted, and only named hosts are promoted.
+/// One step for each host. No manager is demoted, and only named hosts are promoted. A reinstalled host keeps its role.
 ///
 /// If promotions and managers' joins run before the workers' joins, a repeated command reaches the same roles.
 pub fn steps(survey: &Survey, requested: Option<usize>) -> Result<Vec<Step>, String> {
@@ -30,26 +31,46 @@ pub fn steps(survey: &Survey, requested: Option<usize>) -> Result<Vec<Step>, Str
             Some(_) => Step::StayWorker,
         })
         .collect();
+    let is_automatic = survey
+        .cluster()
+        .is_some_and(|cluster| cluster.spec.annotations.labels.contains_key(MANAGERS));
+    let remaining = || survey.nodes.iter().filter(|node| !is_replaced(survey, node));
+    let size = remaining().count() + steps.iter().filter(|step| **step == Step::JoinAsWorker).count();
+    let mut current = remaining().filter(|node| node.spec.role == "manager").count();
+    let former: Vec<_> = survey
+        .servers
+        .iter()
+        .map(|server| predecessors(survey, server).first().copied())
+        .collect();
+    for (step, former) in steps.iter_mut().zip(&former) {
+        if former.is_some_and(|node| former_role(&node.spec) == "manager")
+            && !step.is_manager()
+            && !is_automatic
+        {
+            *step = if *step == Step::StayWorker {
+                Step::Promote
+            } else {
+                Step::JoinAsManager
+            };
+            current += 1;
+        }
+    }
     let with = |step| {
         (0..steps.len())
             .filter(|index| steps[*index] == step)
             .collect::<Vec<_>>()
     };
-    let (new, mut workers) = (with(Step::JoinAsWorker), with(Step::StayWorker));
+    let (mut new, mut workers) = (with(Step::JoinAsWorker), with(Step::StayWorker));
     workers.retain(|index| {
-        survey
-            .node(&survey.servers[*index])
-            .is_some_and(|node| node.status.state == "ready")
+        !survey.servers[*index].is_implied
+            && survey
+                .node(&survey.servers[*index])
+                .is_some_and(|node| node.status.state == "ready")
     });
-    let current = survey
-        .nodes
-        .iter()
-        .filter(|node| node.spec.role == "manager")
-        .count();
+    new.sort_by_key(|index| former[*index].is_some());
+    // With two managers, the user has probably demoted the lost third.
+    let grows = new.iter().any(|index| former[*index].is_none() || current == 2);
     let possible = current + new.len() + workers.len();
-    let is_automatic = survey
-        .cluster()
-        .is_some_and(|cluster| cluster.spec.annotations.labels.contains_key(MANAGERS));
     let refuse = |reason: String| Err(format!("could not apply --managers: {reason}"));
     let wanted = match requested {
         Some(_) if is_automatic => {
@@ -64,9 +85,9 @@ pub fn steps(survey: &Survey, requested: Option<usize>) -> Result<Vec<Step>, Str
             ));
         }
         Some(count) => count,
-        None if new.is_empty() || is_automatic => current,
+        None if !grows || is_automatic => current,
         // An even number survives no more failures than the odd one below it.
-        None => match (survey.nodes.len() + new.len(), possible) {
+        None => match (size, possible) {
             (10.., 5..) => 5,
             (_, 3..) => 3,
             _ => 1,

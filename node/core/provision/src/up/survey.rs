@@ -2,7 +2,7 @@
 
 use crate::facts::Facts;
 use shoal_api_types::swarm::{ClusterInfo, Info, Node};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 pub const CONTROL_PORT: u16 = 2377;
 const DATA_PATH_PORT: u16 = 4789;
@@ -12,6 +12,10 @@ pub struct Server {
     /// As the user wrote it.
     pub name: String,
     pub facts: Facts,
+    /// A member that the user did not name. It sends probes and opens its ports, and keeps its role.
+    pub is_implied: bool,
+    /// Whether its release can encrypt a whole cluster.
+    pub can_encrypt: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -40,6 +44,16 @@ impl Server {
     }
 }
 
+/// The address that the node connects from, and the one that a manager advertises.
+pub(super) fn addresses_of(node: &Node) -> impl Iterator<Item = Ipv4Addr> {
+    let advertised = manager_address(node).map(|address| *address.ip());
+    node.status.addr.parse().ok().into_iter().chain(advertised)
+}
+
+fn manager_address(node: &Node) -> Option<SocketAddrV4> {
+    node.manager_status.as_ref()?.addr.parse().ok()
+}
+
 /// The host through which to manage the cluster of the first member: one of its managers, or else that member.
 pub fn control_host(servers: &[Server]) -> Option<usize> {
     let (first, swarm) = servers
@@ -64,7 +78,8 @@ impl Survey {
         self.nodes.iter().find(|node| node.id == *id)
     }
 
-    pub(super) fn unnamed(&self) -> impl Iterator<Item = &Node> {
+    /// The nodes that are none of the servers.
+    pub fn unnamed(&self) -> impl Iterator<Item = &Node> {
         let is_named = |node: &Node| {
             self.servers
                 .iter()
@@ -78,6 +93,12 @@ impl Survey {
         self.servers
             .iter()
             .find_map(|server| server.swarm()?.cluster.as_ref())
+    }
+
+    pub fn control_port(&self, server: &Server) -> u16 {
+        self.node(server)
+            .and_then(manager_address)
+            .map_or(CONTROL_PORT, |address| address.port())
     }
 
     /// The ports of plain and of encrypted overlay networks.

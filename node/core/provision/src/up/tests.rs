@@ -6,7 +6,7 @@ use shoal_api_types::swarm::Node;
 use std::net::SocketAddrV4;
 
 /// Hosts h1, h2 and so on, each with further lines of facts.
-fn survey(extra: &[&str]) -> Survey {
+pub(super) fn survey(extra: &[&str]) -> Survey {
     let servers = (1..).zip(extra).map(|(n, extra)| Server {
         name: format!("h{n}"),
         facts: Facts::parse(
@@ -16,6 +16,7 @@ fn survey(extra: &[&str]) -> Survey {
             ),
             0,
         ),
+        ..Server::default()
     });
     Survey {
         servers: servers.collect(),
@@ -24,7 +25,7 @@ fn survey(extra: &[&str]) -> Survey {
 }
 
 /// One letter for each host: manager, worker, in another cluster (x), or new (a dot).
-fn cluster(letters: &str) -> Survey {
+pub(super) fn cluster(letters: &str) -> Survey {
     let mut survey = survey(&vec![""; letters.len()]);
     for (server, letter) in survey
         .servers
@@ -45,7 +46,7 @@ fn cluster(letters: &str) -> Survey {
     survey
 }
 
-fn errors(check: impl FnOnce(&mut Report)) -> String {
+pub(super) fn errors(check: impl FnOnce(&mut Report)) -> String {
     let mut report = Report::default();
     check(&mut report);
     report.errors().join("\n")
@@ -152,7 +153,12 @@ fn a_private_address_is_used_if_it_is_unique_and_reached() {
             "10.9.0.2",
             "h2: 4789/udp at 10.9.0.2 cannot be reached from h1",
         ),
-        (None, ".2:", "10.9.0.2", "ufw allow from $node to any port 2377"),
+        (
+            None,
+            ".2:",
+            "10.9.0.2",
+            "open them to 10.9.0.1, 192.0.2.1 in your provider",
+        ),
     ] {
         let text = errors(|report| {
             let candidates = addresses::candidates(&survey, selector, report);
@@ -245,4 +251,63 @@ fn a_destination_is_never_an_option_or_shell_code() {
             assert_eq!(destination.url().parse(), Ok(destination));
         }
     });
+}
+
+#[test]
+fn each_provider_gets_its_private_network_first() {
+    for (addresses, expected) in [
+        ("eth0 203.0.113.N/32,enp7s0 10.0.0.N/32", "10.0.0.2 203.0.113.2"),
+        ("ens5 172.31.16.N/20", "172.31.16.2 203.0.113.2"),
+        (
+            "eth0 203.0.113.N/20,eth0 10.19.0.N/16,eth1 10.114.0.N/20",
+            "10.114.0.2 203.0.113.2 10.19.0.2",
+        ),
+        (
+            "eth0 203.0.113.N/24,tailscale0 100.64.0.N/32",
+            "100.64.0.2 203.0.113.2",
+        ),
+        // Two providers have assigned the same private address.
+        ("ens3 10.0.0.9/24", "203.0.113.2"),
+    ] {
+        let mut survey = survey(&["", ""]);
+        for (n, server) in (1..).zip(&mut survey.servers) {
+            let lines = format!(",{addresses}")
+                .replace(',', "\naddress ")
+                .replace('N', &n.to_string());
+            server.facts = Facts::parse(&lines, 0);
+            server.facts.dialed = vec![[203, 0, 113, n].into()];
+            server.can_encrypt = true;
+        }
+        let found = addresses::candidates(&survey, None, &mut Report::default());
+        assert_eq!(
+            Vec::from_iter(found[1].iter().map(ToString::to_string)).join(" "),
+            expected
+        );
+        let chosen = [found[0][0], found[1][0]];
+        assert_eq!(
+            addresses::is_encrypted(&survey, &chosen),
+            expected.starts_with("203.")
+        );
+        survey.servers[1].can_encrypt = false;
+        assert!(!addresses::is_encrypted(&survey, &chosen));
+    }
+}
+
+#[test]
+fn a_firewall_opens_to_exactly_the_other_nodes() {
+    let ip = |n| std::net::Ipv4Addr::new(10, 9, 0, n);
+    let survey = survey(&[
+        "firewall ufw\nopen-to 10.9.0.2\nopen-to 10.9.0.9",
+        "",
+        "firewall firewalld\nopen-to 10.9.0.1\nopen-to 10.9.0.2",
+    ]);
+    let first = firewall::Change {
+        added: vec![ip(3)],
+        removed: vec![ip(9)],
+        kept: vec![ip(2)],
+    };
+    assert_eq!(
+        firewall::changes(&survey, &[1, 2, 3].map(ip), &mut Report::default()),
+        [Some(first), None, None]
+    );
 }

@@ -101,7 +101,7 @@ fn the_leader_is_the_last_manager_and_a_worker_goes_first_if_no_manager_can_fail
 }
 
 #[test]
-fn only_an_unfinished_node_goes_back_and_only_to_a_managers_release() {
+fn putting_an_unfinished_node_back_is_no_downgrade() {
     let mut nodes = cluster(3, 0);
     set_release(&mut nodes[1], "0.4.0");
     let mut host = Facts {
@@ -219,4 +219,29 @@ fn malformed_versions_and_claims_are_harmless() {
         spec.annotations.labels.insert("shoal-upgrade", text.to_string());
         assert!(Claim::of(&spec).is_none_or(|claim| claim.original_heartbeat_ns > 0));
     });
+}
+
+#[test]
+fn going_back_needs_a_named_release_that_knows_all_features() {
+    use super::downgrade::{check_features, check_host};
+    let mut host = Facts::parse("data-format shoal-1", 0);
+    check_host(&host, "0.4.0+100.abc", true).unwrap();
+    check_host(&host, "0.4.0", false).unwrap_err();
+    check_host(&host, "0.3.0", true).unwrap_err();
+    host.data_format = Some("shoal-2".into());
+    assert!(
+        check_host(&host, "0.4.0", true)
+            .unwrap_err()
+            .contains("format shoal-2")
+    );
+
+    let lines = [
+        "shoald 0.3.0, commit a",
+        "shoald 0.4.0, commit b",
+        "shoald 0.5.0, commit c, feature level 8",
+    ];
+    assert_eq!(lines.map(crate::Build::feature_level), [0, 7, 8]);
+    check_features("0.4.0", 7, 7, &[]).unwrap();
+    let error = check_features("0.5.0", 8, 9, &[(8, "this"), (9, "a new label")]).unwrap_err();
+    assert!(error.contains("has used: a new label\n"), "{error}");
 }

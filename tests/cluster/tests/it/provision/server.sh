@@ -65,6 +65,11 @@ printf '%s: files\n' passwd group shadow hosts >/etc/nsswitch.conf
 echo "127.0.0.1 localhost $1" >/etc/hosts
 printf '%s\n' 'Defaults !fqdn' 'admin ALL=(ALL) NOPASSWD: ALL' 'guest ALL=(ALL) ALL' >/etc/sudoers
 printf '%s required pam_permit.so\n' auth account session >/etc/pam.d/sudo
+# A provider's image loads its firewall from this file.
+mkdir -p /etc/iptables
+iptables-save >/etc/iptables/rules.v4
+install -m 666 /dev/null logins
+echo 'echo >>/run/test/logins' >/etc/ssh/sshrc
 echo 'Authorized use only' >banner
 exec /run/test/sshd -D -e -f /dev/null -h /run/test/key -p 22 -p 2222 -o AuthorizedKeysFile=/run/test/key.pub -o Banner=/run/test/banner \
   -o LogLevel=ERROR

@@ -1,6 +1,6 @@
 //! Servers with a real sshd and without Shoal, and a laptop that reaches them as host1, host2 and so on.
 
-use shoal_tests_harness::{Host, Tool, World, binary, eventually, require, run, run_ok};
+use shoal_tests_harness::{Host, Provider, Tool, World, binary, eventually, require, run, run_ok};
 use std::ffi::OsStr;
 use std::fs;
 use std::net::TcpStream;
@@ -21,19 +21,32 @@ touch /usr/local/share/shoal/files
 groupadd --force --system docker
 systemctl try-restart shoald.service";
 
+/// Deletes a daemon's files, and what it has left in the host's network namespace.
+const ERASE: &str = r#"
+for kind in vxlan bridge wireguard; do
+  for link in $(ip -br link show type $kind | cut -d ' ' -f 1); do ip link delete "$link"; done
+done
+nft list tables | grep shoal | sed 's/^/delete /' | nft -f -
+rm -rf data etc work shoal.sock"#;
+
 pub struct Servers {
     /// Once a daemon runs, `Host::docker` and `Host::api` reach it.
     pub hosts: Vec<Host>,
     pub laptop: Host,
     sshds: Vec<Child>,
-    _world: World,
+    pub world: World,
 }
 
 impl Servers {
     pub fn new(count: usize) -> Servers {
-        let mut world = World::new();
+        Servers::at(Provider::Generic, count)
+    }
+
+    /// The laptop is on the Internet, and dials the public addresses.
+    pub fn at(provider: Provider, count: usize) -> Servers {
+        let mut world = World::on(provider);
         let hosts: Vec<Host> = (0..count).map(|_| world.host()).collect();
-        let laptop = world.host();
+        let laptop = world.outsider();
         let (home, key) = (laptop.dir(), laptop.dir().join("key"));
         run_ok(
             Command::new("ssh-keygen")
@@ -52,7 +65,7 @@ impl Servers {
         config.extend(
             hosts
                 .iter()
-                .map(|host| format!("Host {}\nHostName {}\n", host.name, host.address)),
+                .map(|host| format!("Host {}\nHostName {}\n", host.name, host.public_address)),
         );
         fs::write(home.join("ssh_config"), config).unwrap();
         // ssh ignores HOME.
@@ -60,42 +73,38 @@ impl Servers {
             &home.join("bin/ssh"),
             r#"exec /usr/bin/ssh -F "$HOME/ssh_config" "$@""#,
         );
-        let start = |host: &Host| {
-            host.command("unshare")
-                .args([
-                    "--mount",
-                    "--uts",
-                    "sh",
-                    "-c",
-                    include_str!("server.sh"),
-                    "sh",
-                    &host.name,
-                ])
-                .args([host.dir(), binary("shoald").parent().unwrap()])
-                .args([require(Tool::Sshd), require(Tool::Sudo)])
-                .arg(&key)
-                .stdin(Stdio::null())
-                .spawn()
-                .unwrap()
-        };
-        let mut sshds: Vec<Child> = hosts.iter().map(start).collect();
-        for (host, sshd) in hosts.iter().zip(&mut sshds) {
-            eventually("sshd listens", TIMEOUT, || {
-                assert_eq!(sshd.try_wait().unwrap(), None, "{} did not start", host.name);
-                laptop.within(|| TcpStream::connect((host.address.as_str(), 22)).ok())
-            });
-        }
+        let sshds = hosts.iter().map(|host| boot(host, &laptop)).collect();
         Servers {
             hosts,
             laptop,
             sshds,
-            _world: world,
+            world,
         }
+    }
+
+    /// Erases hostN. It keeps its name, addresses and host key.
+    pub fn reinstall(&mut self, number: usize) {
+        let host = &mut self.hosts[number - 1];
+        host.crash();
+        self.sshds[number - 1].wait().unwrap();
+        run_ok(host.command("sh").args(["-c", ERASE]).current_dir(host.dir()));
+        self.sshds[number - 1] = boot(host, &self.laptop);
+    }
+
+    /// The ssh sessions on hostN so far.
+    pub fn logins(&self, number: usize) -> usize {
+        self.on(number, "wc -l </run/test/logins").parse().unwrap()
     }
 
     /// Makes a release in the laptop's home, whose programs are scripts that run this build. Its shoald runs `prelude` first.
     /// Returns the path of its archive.
     pub fn release(&self, folder: &str, version: &str, prelude: &str) -> PathBuf {
+        self.release_of(Path::new("/run/test/programs"), folder, version, prelude)
+    }
+
+    /// Like [`Servers::release`], for the build in the directory `programs`.
+    pub fn release_of(&self, programs: &Path, folder: &str, version: &str, prelude: &str) -> PathBuf {
+        let programs = programs.display();
         let folder = self.laptop.dir().join(folder);
         script(&folder.join("tree/install.sh"), INSTALLER);
         for (name, program, prelude) in [
@@ -105,7 +114,7 @@ impl Servers {
         ] {
             script(
                 &folder.join("tree/bin").join(name),
-                &format!("{prelude}\nexec /run/test/programs/{program} \"$@\""),
+                &format!("{prelude}\nexec '{programs}/{program}' \"$@\""),
             );
         }
         let file = format!("shoal-{version}-linux-{}.tar.gz", std::env::consts::ARCH);
@@ -162,6 +171,32 @@ impl Servers {
             .env("PATH", "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
         run_ok(command.args(["--target", &pid, "--mount", "--uts", "--net", "sh", "-ec", script]))
     }
+}
+
+/// Starts the server's sshd, and waits until the laptop reaches it.
+fn boot(host: &Host, laptop: &Host) -> Child {
+    let mut sshd = host
+        .command("unshare")
+        .args([
+            "--mount",
+            "--uts",
+            "sh",
+            "-c",
+            include_str!("server.sh"),
+            "sh",
+            &host.name,
+        ])
+        .args([host.dir(), binary("shoald").parent().unwrap()])
+        .args([require(Tool::Sshd), require(Tool::Sudo)])
+        .arg(laptop.dir().join("key"))
+        .stdin(Stdio::null())
+        .spawn()
+        .unwrap();
+    eventually("sshd listens", TIMEOUT, || {
+        assert_eq!(sshd.try_wait().unwrap(), None, "{} did not start", host.name);
+        laptop.within(|| TcpStream::connect((host.public_address.as_str(), 22)).ok())
+    });
+    sshd
 }
 
 fn script(path: &Path, text: &str) {

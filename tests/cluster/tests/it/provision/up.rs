@@ -145,7 +145,7 @@ fn bad_hosts_and_packages_are_refused_before_any_change() {
         ),
         (
             "nft 'add table ip test; add chain ip test in { type filter hook input priority 0; }; add rule ip test in udp dport 4789 drop'",
-            "4789/udp at 10.84.0.12 cannot be reached from host1",
+            "4789/udp at 10.0.0.2 cannot be reached from host1",
             "nft delete table ip test",
         ),
     ] {
@@ -171,10 +171,7 @@ fn bad_hosts_and_packages_are_refused_before_any_change() {
     run_ok(servers.command("ssh-keygen", "-q -t ed25519 -f other -N").arg(""));
     fs::write(
         home.join("known_hosts"),
-        format!(
-            "10.84.0.12 {}",
-            fs::read_to_string(home.join("other.pub")).unwrap()
-        ),
+        format!("10.0.0.2 {}", fs::read_to_string(home.join("other.pub")).unwrap()),
     )
     .unwrap();
     servers.refuses(

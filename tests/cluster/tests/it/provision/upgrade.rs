@@ -1,7 +1,8 @@
 //! `shoal swarm upgrade`.
 
 use super::servers::{Servers, TIMEOUT};
-use shoal_tests_harness::{binary, eventually};
+use crate::mixed_builds::{earlier, earlier_is_before_0_4};
+use shoal_tests_harness::{Provider, binary, busybox_tar, eventually};
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
@@ -51,4 +52,55 @@ fn a_broken_package_stops_at_one_manager_and_a_good_one_repairs_it() {
             .contains("shoal-upgrade")
     );
     assert!(servers.shoal(&upgrade("good")).contains("Nothing to upgrade"));
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn mixed_builds_go_back_until_a_newer_feature_is_used() {
+    // 0.4.0 needs an MTU of 1500.
+    let servers = Servers::at(Provider::Lan, 2);
+    let is_too_old = earlier_is_before_0_4();
+    servers.release_of(
+        &earlier().unwrap(),
+        "earlier",
+        if is_too_old { "0.3.0" } else { "0.4.0" },
+        "",
+    );
+    servers.release("this", env!("CARGO_PKG_VERSION"), "");
+    let upgrade = |from: &str| {
+        assert!(
+            servers
+                .shoal(&format!("swarm upgrade --from {from}"))
+                .contains("Upgraded 2 of 2")
+        )
+    };
+    servers.shoal("swarm up --from earlier host1 host2");
+    let versions = || servers.on(1, "shoal node ls --format {{.EngineVersion}}");
+    let original = versions();
+    upgrade("this");
+    if is_too_old {
+        return servers.refuses("swarm upgrade --from earlier", &["a downgrade is not supported"]);
+    }
+
+    // The earlier release must take over what this build has created.
+    servers.hosts[0].docker_ok(&["import", &busybox_tar().display().to_string(), "busybox"]);
+    servers.shoal("network create -d overlay net");
+    servers.shoal("service create --name web --mode global --network net --mount src=data,dst=/data --stop-signal KILL busybox httpd -f -h /etc");
+    let processes =
+        || [1, 2].map(|number| servers.on(number, "shoal inspect -f {{.State.Pid}} $(shoal ps -aq)"));
+    let before = processes();
+    upgrade("earlier");
+    assert_eq!((versions(), processes()), (original, before));
+    servers.shoal("service update --force --update-monitor 1s web");
+    servers.on(
+        1,
+        "for n in 1 2 3 4; do shoal exec $(shoal ps -q) timeout 20 wget -qO- http://web/hostname; done",
+    );
+
+    upgrade("this");
+    servers.shoal("swarm update --encrypt");
+    servers.refuses(
+        "swarm upgrade --dry-run --from earlier",
+        &["could not go back", "encrypt"],
+    );
 }

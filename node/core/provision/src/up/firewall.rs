@@ -1,0 +1,72 @@
+//! The addresses to which each host's firewall opens the ports between nodes: those of the other nodes, and no others.
+
+use super::replacement;
+use super::report::Report;
+use super::survey::{Server, Survey, addresses_of};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    pub added: Vec<Ipv4Addr>,
+    /// Former nodes, whose addresses the provider may give to other customers.
+    pub removed: Vec<Ipv4Addr>,
+    pub kept: Vec<Ipv4Addr>,
+}
+
+/// The change for each host that needs one. `chosen` has the hosts' addresses.
+pub fn changes(survey: &Survey, chosen: &[Ipv4Addr], report: &mut Report) -> Vec<Option<Change>> {
+    let remaining = survey
+        .nodes
+        .iter()
+        .filter(|node| !replacement::is_replaced(survey, node));
+    let mut all: BTreeSet<Ipv4Addr> = remaining
+        .flat_map(addresses_of)
+        .chain(chosen.iter().copied())
+        .collect();
+    all.retain(|address| !address.is_unspecified() && !address.is_loopback());
+    warn_of_other_nodes(survey, report);
+    let change = |(server, own): (&Server, &Ipv4Addr)| {
+        let facts = &server.facts;
+        if facts.firewall.as_deref()? == "iptables" && facts.iptables_file.is_none() {
+            report.warn(
+                server,
+                "found no file from which its iptables rules are loaded, so a reboot may close the cluster's ports",
+                "afterwards, add the rules that `iptables -S | grep shoal-cluster` prints there to the start of your own",
+            );
+        }
+        let mut wanted = all.clone();
+        wanted.remove(own);
+        (wanted != facts.open_to || facts.lacks_iptables_chain).then(|| Change {
+            added: wanted.difference(&facts.open_to).copied().collect(),
+            removed: facts.open_to.difference(&wanted).copied().collect(),
+            kept: wanted.intersection(&facts.open_to).copied().collect(),
+        })
+    };
+    survey.servers.iter().zip(chosen).map(change).collect()
+}
+
+fn warn_of_other_nodes(survey: &Survey, report: &mut Report) {
+    let others = survey
+        .unnamed()
+        .filter(|node| !replacement::is_replaced(survey, node));
+    let names: Vec<&str> = others.map(|node| node.description.hostname.as_str()).collect();
+    if names.is_empty()
+        || survey
+            .servers
+            .iter()
+            .all(|server| server.facts.firewall.is_none())
+    {
+        return;
+    }
+    for server in survey.servers.iter().filter(|server| server.is_new()) {
+        report.warn(
+            server,
+            format!(
+                "could not open the firewalls of these nodes to it without a login there: {}",
+                names.join(", ")
+            ),
+            "once they are up, repeat the command with their [USER@]HOST at its end",
+        );
+    }
+}
