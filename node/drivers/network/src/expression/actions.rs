@@ -196,6 +196,13 @@ impl Expressions {
             })
     }
 
+    /// Tracks the packet's connection in this conntrack zone.
+    pub fn set_zone(self, zone: u16) -> Self {
+        self.load(REGISTER, &zone.to_ne_bytes()).add("ct", |data| {
+            data.put_u32_be(2, CT_ZONE).put_u32_be(4, REGISTER);
+        })
+    }
+
     /// Gives the connection a mark if the packet has the mark `packet`.
     pub fn mark_connection_if_marked(self, packet: u32, connection: u32) -> Self {
         self.meta(META_MARK, REGISTER)

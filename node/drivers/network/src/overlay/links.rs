@@ -16,6 +16,7 @@ pub(super) const VXLAN_LOCAL: u16 = 4;
 pub(super) const VXLAN_LEARNING: u16 = 7;
 const VXLAN_PROXY: u16 = 11;
 pub(super) const VXLAN_PORT: u16 = 15;
+const VXLAN_UDP_CHECKSUM: u16 = 18;
 pub(super) const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
 const NO_ARP: u32 = libc::IFF_NOARP as u32;
 const FILTER_SKIP_STATS: u32 = 8;
@@ -39,6 +40,7 @@ struct Vxlan {
     local: Option<Ipv4Addr>,
     learning: bool,
     proxy: bool,
+    checksum: bool,
     port: u16,
 }
 
@@ -198,6 +200,7 @@ impl Walk<'_> {
                     }
                     data.put_u8(VXLAN_LEARNING, 0)
                         .put_u8(VXLAN_PROXY, 1)
+                        .put_u8(VXLAN_UDP_CHECKSUM, vxlan.checksum.into())
                         .put(VXLAN_PORT, &vxlan.port.to_be_bytes());
                 });
             });
@@ -264,8 +267,15 @@ fn wanted(segment: &Segment, tunnel: Option<u32>) -> Option<Vxlan> {
         local: Some(segment.local).filter(|addr| is_here(*addr)),
         learning: false,
         proxy: true,
+        // NAT corrupts the outer checksum while the inner one is offloaded. WireGuard authenticates the packet anyway.
+        checksum: !is_translated(segment),
         port: segment.port,
     })
+}
+
+/// Whether the network's packets need NAT inside the tunnel. A rootless node's tunnel translates them itself.
+pub(super) fn is_translated(segment: &Segment) -> bool {
+    segment.tunnel.is_some() && !shoal_node_os::netns::is_detached() && !is_here(segment.local)
 }
 
 /// Whether this host has the address.
@@ -293,6 +303,7 @@ fn parse(message: &Message) -> Option<(String, Shown)> {
             .map(Ipv4Addr::from),
         learning: byte(VXLAN_LEARNING) != Some(0),
         proxy: byte(VXLAN_PROXY) == Some(1),
+        checksum: byte(VXLAN_UDP_CHECKSUM) != Some(0),
         port: data
             .and_then(|d| d.get(VXLAN_PORT))
             .and_then(|v| <[u8; 2]>::try_from(v).ok())

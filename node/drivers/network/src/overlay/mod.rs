@@ -159,10 +159,11 @@ impl Overlays {
             failed: None,
         };
         // These rules are there before what they are about, and go after it.
-        // A rootless node's tunnel translates addresses itself.
-        let is_foreign = |own: &_| !shoal_node_os::netns::is_detached() && !links::is_here(*own);
-        let encrypted = plan.segments.values().find(|segment| segment.tunnel.is_some());
-        let seal = ruleset::seal(plan, encrypted.map(|segment| segment.local).filter(is_foreign));
+        let translated = plan
+            .segments
+            .values()
+            .find(|segment| links::is_translated(segment));
+        let seal = ruleset::seal(plan, translated.map(|segment| segment.local));
         if seal.is_some() && !walk.table(&self.seal, seal.as_ref(), recheck) {
             return walk.end(None);
         }

@@ -298,7 +298,7 @@ pub(super) fn seal(plan: &OverlayPlan, behind_nat: Option<Ipv4Addr>) -> Option<R
 }
 
 /// The provider's NAT does not see packets inside the tunnel, and peers accept only the node's public address there.
-fn translate_in_tunnel(tunnel: &Tunnel, own: Ipv4Addr) -> [Chain; 2] {
+fn translate_in_tunnel(tunnel: &Tunnel, own: Ipv4Addr) -> [Chain; 3] {
     let vxlan = || {
         Expressions::new()
             .family(false)
@@ -308,7 +308,10 @@ fn translate_in_tunnel(tunnel: &Tunnel, own: Ipv4Addr) -> [Chain; 2] {
         .arrives_by(&tunnel.link)
         .redirect_to_address(super::tunnel::DUMMY.into());
     let leaving = vxlan().leaves_by(&tunnel.link).leave_as(own.into());
+    // A flow that began unencrypted has the same addresses and ports, and would stay untranslated. No peer has this zone.
+    let apart = vxlan().leaves_by(&tunnel.link).set_zone(u16::MAX);
     [
+        Chain::new("apart", "filter", (OUTPUT, RAW), vec![apart.finish()]),
         Chain::new(
             "from-public",
             "nat",
