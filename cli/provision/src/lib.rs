@@ -17,4 +17,4 @@ pub use api::Refused;
 pub use host::{Host, all};
 pub use install::Unpacked;
 pub use release::Release;
-pub use ssh::Output;
+pub use ssh::{Output, resolve};

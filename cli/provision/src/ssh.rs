@@ -81,7 +81,7 @@ pub(crate) async fn stop_sharing(destination: &Destination) {
 }
 
 /// The IPv4 addresses that ssh would dial. There are none through a proxy, which resolves the name itself.
-pub(crate) async fn resolve(destination: &Destination) -> Vec<Ipv4Addr> {
+pub async fn resolve(destination: &Destination) -> Vec<Ipv4Addr> {
     let lookup = async {
         let mut ssh = Command::new("ssh");
         ssh.arg("-G").args(destination.ssh_args());

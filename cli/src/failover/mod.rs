@@ -1,4 +1,4 @@
-//! A cluster's context knows all managers, and connects to the next one if its server is down.
+//! A cluster's context knows all managers, and connects to the next one if its server is down or reaches no leader.
 //!
 //! The server that the user chose is the context's home. `record` is what the context stores, `scope` decides which
 //! commands may run on another server, and `select` connects.

@@ -18,6 +18,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Without a leader there is no list of nodes, and the command may not need one.
 const NODES_TIMEOUT: Duration = Duration::from_secs(5);
+/// A manager holds a request during an election, and most elections are shorter.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+/// A short list that only the leader serves, and every role may read.
+const MANAGERS_PATH: &str = "/nodes?filters=%7B%22role%22%3A%7B%22manager%22%3Atrue%7D%7D";
 
 struct Server {
     host: String,
@@ -109,7 +113,12 @@ async fn find(client: &mut Client, record: &Record, name: &str, scope: Scope) ->
     let limit = (hosts.len() > 1).then_some(CONNECT_TIMEOUT);
     let mut attempts: Vec<_> = hosts.iter().rev().map(|host| (host, limit)).collect();
     let (mut outside, mut foreign, mut failure) = (None, None, None);
+    let mut leaderless: Option<Server> = None;
     while let Some((host, limit)) = attempts.pop() {
+        // A manager has responded in time, so the client's network is not slow.
+        if limit.is_none() && leaderless.is_some() {
+            break;
+        }
         let (is_home, began) = (*host == record.home, Instant::now());
         let mut candidate = client.redirected(host.parse()?, &record.server_name, limit);
         if *host == record.current {
@@ -142,13 +151,28 @@ async fn find(client: &mut Client, record: &Record, name: &str, scope: Scope) ->
             info,
         };
         match record.standing(&server.info) {
-            Standing::Member => return Ok(server),
-            Standing::Outside if is_home && (scope == Scope::Home || hosts.len() == 1) => return Ok(server),
+            Standing::Member | Standing::Outside if is_home && (scope == Scope::Home || hosts.len() == 1) => {
+                return Ok(server);
+            }
+            Standing::Member if reaches_leader(&server.client).await => {
+                return Ok(match leaderless {
+                    // An election has ended meanwhile.
+                    Some(first) if reaches_leader(&first.client).await => first,
+                    _ => server,
+                });
+            }
+            Standing::Member => {
+                eprintln!("{host} reaches no leader");
+                leaderless.get_or_insert(server);
+            }
             Standing::Outside => {
                 eprintln!(
                     "{host} does not serve the cluster: its state is {:?}",
                     server.info.local_node_state
                 );
+                if server.info.local_node_state == "locked" {
+                    eprintln!("    fix: run `shoal swarm unlock` on that host");
+                }
                 outside = outside.or(is_home.then_some(server));
             }
             Standing::Foreign => {
@@ -158,13 +182,22 @@ async fn find(client: &mut Client, record: &Record, name: &str, scope: Scope) ->
         }
     }
     let summary = format!("no server of the context {name} serves its cluster");
-    match (outside, foreign, failure) {
-        (Some(home), ..) => Ok(home),
+    match (leaderless.or(outside), foreign, failure) {
+        (Some(server), ..) => Ok(server),
         (_, Some(host), _) => bail!(
             "{summary}\n    fix: to use the cluster of {host}, run `shoal context update {name} --docker host={host}`"
         ),
         (.., Some(error)) => Err(anyhow!(error).context(summary)),
         _ => bail!(summary),
+    }
+}
+
+async fn reaches_leader(client: &Client) -> bool {
+    match timeout(LEADER_TIMEOUT, client.get::<Vec<Node>>(MANAGERS_PATH)).await {
+        Ok(Ok(_)) => true,
+        // The other managers would refuse this user too.
+        Ok(Err(Error::Daemon { status, .. })) => status < 500,
+        _ => false,
     }
 }
 

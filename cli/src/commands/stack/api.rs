@@ -14,17 +14,25 @@ use std::time::{Duration, Instant};
 
 /// Covers an election, and a restart of the daemon.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Outlasts the 30 seconds for which the client leaves a host alone that has refused a login.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(50);
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Repeats `attempt` while the cluster is unavailable. An attempt that writes must read first: a lost response may hide a success.
 pub async fn retry<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
-    let mut deadline = None;
+    let mut first_failure: Option<Instant> = None;
+    let limit = |error: &anyhow::Error| match error.downcast_ref() {
+        Some(Error::Connect { .. }) => RECONNECT_TIMEOUT,
+        _ => RETRY_TIMEOUT,
+    };
     loop {
         match attempt().await {
-            Err(error) if is_transient(&error) && deadline.is_none_or(|end| Instant::now() < end) => {
-                deadline.get_or_insert_with(|| {
+            Err(error)
+                if is_transient(&error) && first_failure.is_none_or(|at| at.elapsed() < limit(&error)) =>
+            {
+                first_failure.get_or_insert_with(|| {
                     eprintln!("{}; trying again", error_message(&error));
-                    Instant::now() + RETRY_TIMEOUT
+                    Instant::now()
                 });
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

@@ -162,8 +162,21 @@ fn nanoseconds(given: &str) -> Result<u64> {
     parsed.ok_or_else(|| anyhow!("invalid --expires {given:?}: use a duration such as 30m, 12h or 90d"))
 }
 
-/// The host of this connection, unless it is loopback or only an alias in the SSH configuration.
+/// The host of this connection, unless it is loopback. An alias in the SSH configuration becomes its address.
 async fn remote_host(target: &Target) -> Option<String> {
+    match (resolvable_host(target).await, target) {
+        (None, Target::Ssh { .. }) => {
+            let dialed = shoal_cli_provision::resolve(&target.to_string().parse().ok()?).await;
+            dialed
+                .iter()
+                .find(|ip| !ip.is_loopback())
+                .map(ToString::to_string)
+        }
+        (host, _) => host,
+    }
+}
+
+async fn resolvable_host(target: &Target) -> Option<String> {
     let host = canonical_host(match target {
         Target::Unix(_) | Target::Pipe(_) => return None,
         Target::Tcp { host, .. } => host,
@@ -230,7 +243,9 @@ async fn test_access(
         }
         Err(_) => "timed out".to_owned(),
     };
-    eprintln!("WARNING: could not reach {target} from here ({reason}): check the address and the firewall");
+    eprintln!(
+        "WARNING: could not reach {target} from here ({reason}): check the address and the firewall. For another address, remove the user and add it with --host"
+    );
     Ok(())
 }
 

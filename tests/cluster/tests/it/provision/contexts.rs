@@ -193,7 +193,8 @@ fn contexts_work_while_the_first_server_is_off() {
     let [first, second, third] = [0, 1, 2].map(|index| &servers.hosts[index].public_address);
     servers.shoal(&format!("swarm up --from release {first} {second} {third}"));
     servers.shoal("context use swarm");
-    servers.shoal("user add ann --role viewer -o ann.tar");
+    servers.configure_ssh(&format!("Host alias\nHostName {first}\nHost *"));
+    servers.shoal("-H ssh://alias user add ann --role viewer -o ann.tar");
     let stock = |line: &str| run_ok(&mut servers.command(docker(), line));
     stock("context import ann ann.tar");
     for number in 1..=2 {
@@ -205,7 +206,40 @@ fn contexts_work_while_the_first_server_is_off() {
         String::from_utf8(output.stderr).unwrap()
     };
 
+    // The first server loses the other nodes, and the laptop still reaches it.
+    let cut = |number: usize| {
+        servers.on(number, "nft 'add table ip cut; add chain ip cut in { type filter hook input priority 0; }
+            add rule ip cut in iif != lo th dport 2377 drop; add rule ip cut in iif != lo th sport 2377 drop'");
+    };
+    let await_leader = |number: usize| {
+        eventually("it reaches a leader", TIMEOUT, || {
+            (!servers.on(number, "shoal node ls -q || true").is_empty()).then_some(())
+        });
+    };
+    servers.shoal("context export swarm copy.tar");
+    servers.shoal("context import cut copy.tar");
+    servers.shoal("context import viewer ann.tar");
+    cut(1);
+    await_leader(2);
+    std::thread::scope(|scope| {
+        for context in ["cut", "viewer"] {
+            scope.spawn(move || {
+                assert!(served_by(context, "host2").contains("reaches no leader"));
+                servers.shoal(&format!("-c {context} service ls"));
+            });
+        }
+    });
+    // Without any leader, the context stays where it is.
+    cut(2);
+    assert!(!served_by("swarm", "host1").contains("now points"));
+    servers.shoal("volume create data");
+    for number in 1..=2 {
+        servers.on(number, "nft delete table ip cut");
+    }
+    (1..=3).for_each(await_leader);
+
     servers.on(1, POWER_OFF);
+    await_leader(2);
     std::thread::scope(|scope| {
         for (context, scheme) in [("swarm", "ssh"), ("ann", "tcp")] {
             scope.spawn(move || {
