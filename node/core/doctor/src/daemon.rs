@@ -34,6 +34,9 @@ fn log_command(facts: &Facts) -> &'static str {
 /// None if another check covers it.
 fn warning(facts: &Facts, text: &str) -> Option<Finding> {
     let text = text.trim_start_matches("WARNING: ");
+    if let Some((text, fix)) = text.split_once("; fix: ") {
+        return Some(Warning.finding(text, fix));
+    }
     let fix = if text.starts_with("No ") && text.ends_with(" support") {
         return None;
     } else if let Some((chain, _)) = text.split_once(" of the host's firewall drops") {

@@ -21,6 +21,7 @@ pub const DISK_LOW: Code = Code("disk-low", "Disk almost full", Warning);
 pub const CERTIFICATE: Code = Code("certificate", "Certificate", Warning);
 pub const RAFT_LAG: Code = Code("raft-lag", "Raft lag", Warning);
 pub const DAEMON_WARNING: Code = Code("daemon-warning", "Daemon warning", Warning);
+pub const FIREWALL_WARNING: Code = Code(DAEMON_WARNING.0, "Port closed", Warning);
 pub const DATA_PATH_WARNING: Code = Code(DAEMON_WARNING.0, "Data path", Warning);
 
 pub const NETWORK_FAULT: Code = Code("network-fault", "Network fault", Error);

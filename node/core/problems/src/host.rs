@@ -86,9 +86,14 @@ pub(crate) fn of_status(status: &NodeStatus, lifetime: i64, wall: Time) -> Vec<P
             let hash = letters.fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
             let code = match warning.starts_with("no reply on the data path") {
                 true => DATA_PATH_WARNING,
+                false if warning.starts_with("the host's firewall closes") => FIREWALL_WARNING,
                 false => DAEMON_WARNING,
             };
-            found.push(about(&format!("warning-{hash:08x}"), code.because(warning)));
+            let (reason, hint) = warning.split_once("; fix: ").unwrap_or((warning, ""));
+            found.push(Problem {
+                hint: hint.into(),
+                ..about(&format!("warning-{hash:08x}"), code.because(reason))
+            });
         }
     }
     found

@@ -40,6 +40,23 @@ impl NetworkTable {
         }
     }
 
+    /// One for each chain that closes a port of the ingress. `status` and `doctor` show the part after "; fix: " as the remedy.
+    pub fn closed_port_warnings(&self) -> Vec<String> {
+        let found = self.inner.firewall.closed_ports().unwrap_or_else(|error| {
+            tracing::debug!(%error, "could not check the ingress's ports in the host's firewall");
+            Vec::new()
+        });
+        let warnings = found.iter().map(|closed| {
+            let ports = Vec::from_iter(closed.ports.iter().map(|port| format!("{port}/tcp"))).join(" and ");
+            format!(
+                "the host's firewall closes the ingress's {ports} to visitors in chain {}; fix: run `{}` on that host, \
+                 and add the rule to the firewall's saved rules. It may be limited to your visitors' addresses",
+                closed.chain, closed.command
+            )
+        });
+        warnings.collect()
+    }
+
     /// Returns another program's chain that drops what containers send, if there is one.
     pub fn foreign_drop(&self) -> Option<String> {
         let chain = self.inner.firewall.dropping_chain(self.inner.nft.table());

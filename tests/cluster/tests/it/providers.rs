@@ -125,6 +125,26 @@ fn check_containers(c: &Cluster, servers: [&Host; 2]) {
     }
 }
 
+/// Without the chain `shoal-cluster`, the worker's firewall is reported and stays closed.
+fn check_closed_firewall(c: &Cluster, visitor: &Host) {
+    const FIX: &str = "iptables -I INPUT -p tcp -m multiport --dports 80,443 -j ACCEPT";
+    let worker = &c.hosts[1];
+    sh(worker, "iptables-nft -E shoal-cluster mine");
+    for (host, command, node) in [(&c.hosts[0], "status", "host2"), (worker, "doctor", "")] {
+        eventually(&format!("{command} names the closed ports"), LIMIT, || {
+            let text = String::from_utf8(run(&mut host.shoal_command(&[command])).stdout).unwrap();
+            println!("{text}");
+            [node, "chain ip filter INPUT", FIX]
+                .iter()
+                .all(|part| text.contains(part))
+                .then_some(())
+        });
+    }
+    assert_eq!(visit(visitor, worker, 443, "page", 0), None);
+    sh(worker, &FIX.replace("iptables", "iptables-nft"));
+    check_visitors(c, visitor);
+}
+
 fn check(provider: Provider) {
     let mut c = Cluster::form_in(World::on(provider), 1, 1, |host| {
         if provider == Provider::Oracle {
@@ -164,6 +184,9 @@ fn check(provider: Provider) {
     check_visitors(&c, &visitor);
     check_containers(&c, [&private, &visitor]);
 
+    if provider == Provider::Oracle {
+        check_closed_firewall(&c, &visitor);
+    }
     // Google's images have these settings in sysctl.d, and an upgrade of systemd applies them again.
     if provider == Provider::Google {
         for host in &c.hosts {

@@ -3,10 +3,14 @@
 //!
 //! A firewall is detected by its chains in this network namespace. Without one, nothing is written and no bus is contacted.
 
+mod closed;
 mod dbus;
 mod firewalld;
 mod input;
 mod iptables;
+mod visitor;
+
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -14,6 +18,7 @@ use crate::error::Result;
 use crate::forwarding::{LEGACY_CHAIN, legacy_drops};
 use crate::netlink::{Family, Socket};
 use crate::nft::{FAMILY_IP, FAMILY_IP6};
+pub use closed::ClosedPorts;
 use firewalld::Firewalld;
 
 /// The nftables tables whose changes call for [`HostFirewall::allow`].
@@ -98,6 +103,16 @@ impl HostFirewall {
     pub fn dropping_chain(&self, own: &str) -> Result<Option<String>> {
         let opened = self.opened.lock().clone();
         crate::forwarding::foreign_drop(own, &opened)
+    }
+
+    /// Returns the chains that keep all visitors from a port of [`HostFirewall::set_ports`].
+    pub fn closed_ports(&self) -> Result<Vec<ClosedPorts>> {
+        // The lock is held during calls to firewalld, which may hang.
+        let ports = self
+            .ports
+            .try_lock_for(Duration::from_secs(1))
+            .and_then(|ports| ports.clone());
+        ports.map_or(Ok(Vec::new()), |ports| closed::find(&ports))
     }
 
     fn open_ports(&self, socket: &mut Socket) -> Result<()> {

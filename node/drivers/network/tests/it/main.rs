@@ -3,6 +3,7 @@
 
 mod between;
 mod bypass;
+mod closed_ports;
 mod links;
 mod netns;
 mod nft;

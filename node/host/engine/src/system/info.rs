@@ -221,6 +221,8 @@ impl System {
                 .data_path_warning()
                 .map(|text| format!("WARNING: {text}")),
         );
+        let closed = self.networks.closed_port_warnings();
+        out.extend(closed.iter().map(|text| format!("WARNING: {text}")));
         let conflicts = self.networks.conflicts();
         out.extend(conflicts.iter().map(|conflict| format!("WARNING: {conflict}")));
         if out.is_empty() { Slice::nil() } else { out.into() }
