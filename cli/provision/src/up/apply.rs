@@ -82,10 +82,7 @@ impl Plan {
                 eprintln!("WARNING: {}: {}", host.destination, printable(warning));
             }
             if !loss.keeps_node {
-                let removed = self
-                    .control()
-                    .request("DELETE", &format!("/nodes/{id}"), &[], &[])
-                    .await;
+                let removed = replace::remove(self.control(), former).await;
                 removed.map_err(|error| {
                     host.named(error.context(format!("could not remove its former node {id}")))
                 })?;
@@ -185,9 +182,7 @@ impl Plan {
             format!("0.0.0.0:{CONTROL_PORT}"),
             self.addresses[index].to_string(),
         );
-        let former = predecessors(&self.survey, &self.survey.servers[index])
-            .first()
-            .copied();
+        let former = replacement::predecessor(&self.survey, &self.survey.servers[index]);
         match step {
             Step::Create => {
                 host.report("creating the cluster");
@@ -261,12 +256,18 @@ impl Plan {
                 .manager_status
                 .is_some_and(|status| status.reachability == "reachable");
             ensure!(is_reachable || !step.is_manager(), "the leader does not reach it");
-            Ok(())
+            Ok(node.spec.availability)
         });
-        settled
+        let availability = settled
             .await
             .context("the node did not become ready (see `journalctl -u shoald` there)")?;
         host.report(format_args!("ready as a {role}"));
+        if former.is_none() && availability == PAUSED {
+            eprintln!(
+                "WARNING: {}: it is paused, and takes no new tasks\n    fix: run `shoal node update --availability active {id}`",
+                host.destination
+            );
+        }
         Ok(())
     }
 }

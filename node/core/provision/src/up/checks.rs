@@ -166,11 +166,12 @@ pub fn membership(survey: &Survey, report: &mut Report) {
         .collect();
     let leave = "omit it, or run `shoal swarm leave` there first";
     // One host that was named by mistake must not pull the others into its cluster.
-    let is_intended = survey
-        .servers
-        .first()
-        .is_some_and(|first| !first.is_new() || !replacement::predecessors(survey, first).is_empty())
-        || members.len() * 2 > survey.servers.len();
+    let is_intended = survey.servers.first().is_some_and(|first| {
+        !first.is_new()
+            || survey
+                .unnamed()
+                .any(|node| replacement::is_same_host(first, node))
+    }) || members.len() * 2 > survey.servers.len();
     for server in &survey.servers {
         match survey.node(server) {
             Some(_) if !is_intended => report.error(

@@ -25,7 +25,7 @@ fn similarities(server: &Server, node: &Node) -> [bool; 3] {
 }
 
 /// One similarity is not enough: images have default host names, and providers reuse addresses.
-fn is_same_host(server: &Server, node: &Node) -> bool {
+pub(super) fn is_same_host(server: &Server, node: &Node) -> bool {
     match similarities(server, node) {
         [name, true, address] => name || address,
         // A member may share its host with a rootless node.
@@ -41,6 +41,19 @@ pub fn predecessors<'a>(survey: &'a Survey, server: &Server) -> Vec<&'a Node> {
     let mut found: Vec<&Node> = survey.unnamed().filter(is_former).collect();
     found.sort_by_key(|node| std::cmp::Reverse(node.meta.created_at));
     found
+}
+
+/// The record of a join that failed. It has no data and no settings, and the leader may remove it at any time.
+pub fn never_joined(node: &Node) -> bool {
+    // Only a session reports the roots that a node trusts.
+    node.description.tls_info.trust_root.is_empty() && !node.spec.annotations.labels.contains_key(SSH_LABEL)
+}
+
+/// The former node whose role and settings a host inherits.
+pub fn predecessor<'a>(survey: &'a Survey, server: &Server) -> Option<&'a Node> {
+    predecessors(survey, server)
+        .into_iter()
+        .find(|node| !never_joined(node))
 }
 
 pub fn is_replaced(survey: &Survey, node: &Node) -> bool {

@@ -46,6 +46,46 @@ fn a_reinstalled_host_keeps_its_role_also_after_an_interruption() {
 }
 
 #[test]
+fn nothing_is_inherited_from_a_failed_join() {
+    let mut failed = former("manager");
+    (failed.id, failed.spec.availability) = ("failed".into(), PAUSED.into());
+    failed.spec.annotations.labels.remove(SSH_LABEL);
+    let mut survey = with_former(".mm", failed);
+    let source =
+        |survey: &Survey| replacement::predecessor(survey, &survey.servers[0]).map(|node| node.id.clone());
+    assert!(replacement::is_replaced(&survey, &survey.nodes[0]));
+    assert_eq!(source(&survey), None);
+    assert_eq!(roles::steps(&survey, None).unwrap()[0], Step::JoinAsManager);
+    survey.nodes.push(former("manager"));
+    assert_eq!(source(&survey).unwrap(), "old");
+}
+
+#[test]
+fn after_a_recovery_two_reinstalled_hosts_become_managers_again() {
+    let mut survey = with_former("..m", former("worker"));
+    let mut second = former("worker");
+    (second.id, second.description.hostname) = ("old2".into(), "h2".into());
+    second.status.addr = "10.9.0.2".into();
+    second.spec.annotations.labels.insert(SSH_LABEL, "h2".into());
+    survey.nodes.push(second);
+    assert_eq!(
+        roles::steps(&survey, None).unwrap()[..2],
+        [Step::JoinAsManager; 2]
+    );
+    assert_eq!(
+        roles::steps(&survey, Some(1)).unwrap()[..2],
+        [Step::JoinAsWorker; 2]
+    );
+
+    survey.nodes[0].status.state = "ready".into();
+    let found = errors(|report| checks::membership(&survey, report));
+    assert!(
+        found.contains("still counts as ready") && !found.contains("swarm leave"),
+        "{found}"
+    );
+}
+
+#[test]
 fn neither_a_namesake_nor_a_ready_node_is_replaced() {
     let mut survey = with_former(".mm", former("manager"));
     survey.nodes[0].status.state = "ready".into();

@@ -1,6 +1,6 @@
 //! Which hosts become managers.
 
-use super::replacement::{former_role, is_replaced, predecessors};
+use super::replacement::{former_role, is_replaced, predecessor};
 use super::survey::Survey;
 use shoal_api_types::labels::MANAGERS;
 
@@ -40,7 +40,7 @@ pub fn steps(survey: &Survey, requested: Option<usize>) -> Result<Vec<Step>, Str
     let former: Vec<_> = survey
         .servers
         .iter()
-        .map(|server| predecessors(survey, server).first().copied())
+        .map(|server| predecessor(survey, server))
         .collect();
     for (step, former) in steps.iter_mut().zip(&former) {
         if former.is_some_and(|node| former_role(&node.spec) == "manager")
@@ -68,8 +68,9 @@ pub fn steps(survey: &Survey, requested: Option<usize>) -> Result<Vec<Step>, Str
                 .is_some_and(|node| node.status.state == "ready")
     });
     new.sort_by_key(|index| former[*index].is_some());
-    // With two managers, the user has probably demoted the lost third.
-    let grows = new.iter().any(|index| former[*index].is_none() || current == 2);
+    // The lost managers of three were probably demoted: one by the user, or two by a recovery of the quorum.
+    let restores_three = current < 3 && current + new.len() >= 3;
+    let grows = restores_three || new.iter().any(|index| former[*index].is_none());
     let possible = current + new.len() + workers.len();
     let refuse = |reason: String| Err(format!("could not apply --managers: {reason}"));
     let wanted = match requested {

@@ -76,3 +76,26 @@ fn a_reinstalled_manager_is_replaced_and_no_database_starts_empty() {
         &["shoal swarm up host2 host1", "No host was changed"],
     );
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_host_whose_join_has_failed_joins_as_an_active_node() {
+    let servers = Servers::new(2);
+    servers.release("target/package", env!("CARGO_PKG_VERSION"), "");
+    servers.shoal("swarm up host1 host2");
+    servers.on(2, "shoal swarm leave");
+    servers.on(1, "shoal node rm --force host2");
+    // The host gets its certificate, but the leader cannot connect to it.
+    let token = servers.on(1, "shoal swarm join-token -q manager");
+    let [first, second] = [0, 1].map(|index| &servers.hosts[index].address);
+    servers.on(
+        2,
+        &format!("! shoal swarm join --token {token} --advertise-addr {second}:9 {first}:2377"),
+    );
+    let states = || servers.on(1, "shoal node ls --format '{{.Status}} {{.Availability}}'");
+    eventually("its record is down", TIMEOUT, || {
+        states().contains("Down").then_some(())
+    });
+    servers.shoal("swarm up host1 host2");
+    assert_eq!(states(), "Ready Active\nReady Active");
+}
