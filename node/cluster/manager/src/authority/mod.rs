@@ -67,6 +67,8 @@ pub(crate) async fn admit(
             },
             ..Default::default()
         };
+        // `addr` may be that of a forwarding manager, whose encrypted traffic would go to this key. The first session reports both.
+        node.description.data_path_key.clear();
         let certificate = signer::sign(cluster, ledger.peers.credentials(), csr_pem, &node.id, role).await?;
         certificate.record(&mut node);
         if let Some(granted) = commit(ledger, cluster, certificate, Write::Create(node.into())).await? {

@@ -276,6 +276,17 @@ fn an_encrypted_network_is_never_planned_plain() {
     assert_eq!(tunnel.vnis, [mesh.vni].into());
     let addr = mesh.forwarding.values().next().unwrap();
     assert_eq!(tunnel.peers, [([2; 32], *addr)].into());
+
+    // The former node of a reinstalled host does not compete for its address.
+    let mut reinstalled = network_entries.clone();
+    let mut former = reinstalled["p/n2"].clone();
+    if let NetworkEntry::Peer(peer) = &mut former {
+        (peer.node, peer.key, peer.lost) = ("n9".into(), write_key(&[9; 32]), true);
+    }
+    reinstalled.insert("p/n9".into(), former);
+    let replaced = self::plan("abcdef01", &NodeId::from("n1"), &reinstalled);
+    assert_eq!(replaced.tunnel.unwrap().peers, tunnel.peers);
+
     if let Some(NetworkEntry::Peer(peer)) = network_entries.get_mut("p/n2") {
         peer.key = "no key".into();
     }

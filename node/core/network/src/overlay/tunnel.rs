@@ -43,7 +43,7 @@ pub(super) fn read_key(text: &str) -> Option<Key> {
 }
 
 /// The UDP port of the encrypted path: the one behind VXLAN's.
-pub(super) fn port(vxlan_port: u16) -> u16 {
+pub fn port(vxlan_port: u16) -> u16 {
     vxlan_port.checked_add(1).unwrap_or(vxlan_port - 1)
 }
 
@@ -56,7 +56,15 @@ pub(super) fn of<'s>(
 ) -> Option<Tunnel> {
     let sealed: Vec<&Segment> = segments.filter(|s| s.tunnel.is_some()).collect();
     let first = sealed.first()?;
-    let others = known.peers().filter(|peer| peer.node != *me);
+    // The kernel gives an address to one key only, so the former node of a reinstalled host yields to its successor.
+    let in_use: BTreeSet<_> = known
+        .peers()
+        .filter(|peer| !peer.lost)
+        .map(|peer| &peer.addr)
+        .collect();
+    let others = known
+        .peers()
+        .filter(|peer| peer.node != *me && !(peer.lost && in_use.contains(&peer.addr)));
     Some(Tunnel {
         link: tunnel_name(sid),
         mtu: super::mtu::TUNNEL,

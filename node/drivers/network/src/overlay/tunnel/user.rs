@@ -56,7 +56,8 @@ struct Peers {
     next: u32,
     /// By the number that this end gave the conversation.
     all: HashMap<u32, Peer>,
-    by_addr: HashMap<Ipv4Addr, u32>,
+    /// Several keys can have one address, such as those of a reinstalled host. Only the right one completes a handshake.
+    by_addr: HashMap<Ipv4Addr, Vec<u32>>,
     by_key: HashMap<Key, u32>,
 }
 
@@ -185,7 +186,7 @@ impl Peers {
         self.next = self.next % 0x00ff_fffe + 1;
         let tunn = Tunn::new(self.secret.clone(), PublicKey::from(key), None, None, id, None);
         self.by_key.insert(key, id);
-        self.by_addr.insert(addr, id);
+        self.by_addr.entry(addr).or_default().push(id);
         let now = Instant::now();
         let peer = Peer {
             key,
@@ -200,7 +201,10 @@ impl Peers {
     fn remove(&mut self, id: u32) {
         if let Some(peer) = self.all.remove(&id) {
             self.by_key.remove(&peer.key);
-            self.by_addr.retain(|_, of| *of != id);
+            self.by_addr.retain(|_, ids| {
+                ids.retain(|other| *other != id);
+                !ids.is_empty()
+            });
         }
     }
 
@@ -301,13 +305,13 @@ impl Loop {
             let Some(IpAddr::V4(to)) = Tunn::dst_address(packet) else {
                 continue;
             };
-            let Some(id) = peers.by_addr.get(&to).copied() else {
-                continue;
-            };
-            if let Some(peer) = peers.all.get_mut(&id)
-                && let TunnResult::WriteToNetwork(sealed) = peer.tunn.encapsulate(packet, buffer)
-            {
-                self.send(sealed, peer.addr);
+            let Peers { all, by_addr, .. } = &mut *peers;
+            for id in by_addr.get(&to).into_iter().flatten() {
+                if let Some(peer) = all.get_mut(id)
+                    && let TunnResult::WriteToNetwork(sealed) = peer.tunn.encapsulate(packet, buffer)
+                {
+                    self.send(sealed, peer.addr);
+                }
             }
         }
         Ok(())
