@@ -6,6 +6,7 @@ use crate::host::{Host, all};
 use crate::release::Release;
 use crate::ssh::printable;
 use anyhow::{Error, Result};
+use shoal_api_types::network::Network;
 use shoal_api_types::swarm::Node;
 use shoal_node_core_doctor::Finding;
 use shoal_node_core_provision::up::firewall::{self, Change};
@@ -51,6 +52,10 @@ impl Plan {
         let mut report = Report::default();
         let mut survey = survey::take(&mut hosts, &mut report).await?;
         let candidates = addresses::candidates(&survey, options.advertise, &mut report);
+        if let Some(host) = control_host(&survey.servers).map(|index| &hosts[index]) {
+            let networks: Vec<Network> = host.get("/networks").await.map_err(|error| host.named(error))?;
+            addresses::check_ingress(&survey, &candidates, &networks, &mut report);
+        }
         stop_at_errors(&report)?;
         let steps = roles::steps(&survey, options.managers).map_err(Error::msg)?;
 

@@ -6,6 +6,7 @@ use crate::install::Unpacked;
 use anyhow::{Context, Error, Result};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use shoal_node_core_network::overlay::mtu::needs_route_mtu;
 use shoal_node_core_provision::upgrade::downgrade;
 
 /// Reads the levels from a backup in memory, which every release can provide.
@@ -31,5 +32,12 @@ pub async fn ensure_compatible(cluster: &Cluster<'_>, tried: &[(&Member<'_>, Unp
         .map(|(level, name)| (level.0, name.as_str()))
         .collect();
     downgrade::check_features(&member.package.version, package.feature_level, required.0, &uses)
-        .map_err(Error::msg)
+        .map_err(Error::msg)?;
+    let narrow: Vec<_> = state
+        .networks()
+        .iter()
+        .filter(|network| !network.is_deleted() && needs_route_mtu(&network.spec))
+        .map(|network| network.spec.annotations.name.as_str())
+        .collect();
+    downgrade::check_networks(&member.package.version, &narrow).map_err(Error::msg)
 }

@@ -78,7 +78,7 @@ async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> io::Result<tokio_rustls::client::TlsStream<S>> {
     let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
     let work = async {
-        let tcp = TcpStream::connect(addr).await?;
+        let tcp = crate::tcp::connect(addr).await?;
         tcp.set_nodelay(true)?;
         TlsConnector::from(config).connect(name, over(tcp)).await
     };

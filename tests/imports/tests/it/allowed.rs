@@ -491,6 +491,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "api-tls",
             "api-types",
             "node-core-doctor",
+            "node-core-network",
             "node-core-provision",
         ],
     ),

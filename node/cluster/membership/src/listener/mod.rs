@@ -8,7 +8,7 @@ use crate::SwarmError;
 use shoal_api_wire::channel::{CONNECTION_WINDOW, KEEPALIVE_SLOW, STREAM_WINDOW};
 use shoal_api_wire::standby::standby_server::StandbyServer;
 use shoal_node_agent::{ImageSource, StandbyHost};
-use shoal_node_drivers_certs::Credentials;
+use shoal_node_drivers_certs::{Credentials, cluster_socket};
 use shoal_node_manager::serve::{self, ServerState};
 use shoal_raft_objects::Role;
 use std::io;
@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stream::Conn;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -97,10 +97,7 @@ impl Server {
 }
 
 fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
-    let socket = match addr {
-        SocketAddr::V4(_) => TcpSocket::new_v4()?,
-        SocketAddr::V6(_) => TcpSocket::new_v6()?,
-    };
+    let socket = cluster_socket(addr)?;
     socket.set_reuseaddr(true)?;
     socket.bind(addr)?;
     socket.listen(BACKLOG)

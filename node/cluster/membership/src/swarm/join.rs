@@ -27,6 +27,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const ISSUE_TIMEOUT: Duration = Duration::from_secs(12);
 /// Timeout for the agent's first session; the join succeeds without one.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
+/// A manager routes its replies to such a host into the ingress network, so it cannot report that cause itself.
+const NO_RESPONSE: &str = "it did not respond in time. Check that firewalls let this port pass, and that this host's address is \
+    outside the subnet of the cluster's ingress network (usually 10.255.0.0/16). To move that network, run on a manager: \
+    shoal network update ingress --subnet auto";
 
 impl Swarm {
     pub(super) async fn join_cluster(&self, request: JoinRequest) -> Result<()> {
@@ -203,7 +207,7 @@ async fn root(remote: &str) -> Result<String> {
     };
     match tokio::time::timeout(CALL_TIMEOUT, asked).await {
         Ok(response) => response,
-        Err(_) => Err(unreachable(remote, "it did not respond in time")),
+        Err(_) => Err(unreachable(remote, NO_RESPONSE)),
     }
 }
 
@@ -235,6 +239,9 @@ fn cause(status: &tonic::Status) -> String {
     let mut error: Option<&dyn std::error::Error> = std::error::Error::source(status);
     let mut text = status.message().to_owned();
     while let Some(inner) = error {
+        if inner.downcast_ref().map(std::io::Error::kind) == Some(std::io::ErrorKind::TimedOut) {
+            return NO_RESPONSE.into();
+        }
         text = inner.to_string();
         error = inner.source();
     }

@@ -69,7 +69,7 @@ pub(super) fn initialize(state: &State, spec: &mut NetworkSpec) {
 /// Updates the existing networks, and removes the retired subnets that have become empty.
 pub(crate) fn update_networks(draft: &mut Draft<'_>, nodes_changed: bool) {
     let state = draft.committed();
-    // An older node keeps the MTU of its containers. Their open connections would send packets that the others now drop.
+    // On an older node, running containers would keep their MTU and stop learning names.
     let all_follow = || {
         let mut serving = state.nodes().iter().filter(|node| node.is_in_service());
         serving.all(|node| node.description.feature_level() >= FeatureLevel::V8)

@@ -1,8 +1,8 @@
 //! The MTU of an overlay network.
 //!
-//! It is the lower of two values. The *ceiling* is fixed at creation: users give the MTU between nodes, as in Docker, and nodes of
-//! every release read the stored option as the containers' MTU, so the headers are subtracted once. The other value follows the
-//! paths between the nodes. The leader keeps it in an option that earlier releases ignore.
+//! It is the lower of two values. The *ceiling* is fixed at creation: users give the MTU between nodes, as in Docker, and the
+//! headers are subtracted once. The other value follows the paths between the nodes. The leader writes the result into the MTU
+//! option, which earlier releases read as the containers' MTU.
 
 use super::VXLAN_BYTES;
 use crate::bridgeopts::MTU;
@@ -21,14 +21,14 @@ const IPV6_MIN: u32 = 1280;
 const REQUESTED: &str = "underlay-mtu";
 /// The stored option with the smallest MTU between nodes, if that limits the network.
 const MEASURED: &str = "path-mtu";
+/// Keeps the value of the MTU option while the paths limit the network; empty if it had none.
+const CEILING: &str = "mtu-ceiling";
 /// Leaves containers the 576 bytes that IPv4 needs, also with encryption.
 pub(super) const PATH_MIN: u32 = 700;
 
 /// The sizes of a network's packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mtu {
-    /// The value without regard to the paths, as earlier releases compute it.
-    pub ceiling: u32,
     /// The MTU of its interfaces.
     pub link: u32,
     /// Less than `link` only where IPv6 forbids a smaller interface. IPv6 packets are then fragmented between nodes.
@@ -43,7 +43,7 @@ impl Mtu {
             .filter_map(|key| option(spec, key));
         let ipv4 = paths.map(|path| payload(spec, path)).fold(ceiling, u32::min);
         let link = ipv4.max(minimum(spec)).min(ceiling);
-        Self { ceiling, link, ipv4 }
+        Self { link, ipv4 }
     }
 
     /// The MTU that IPv4 routes need, or 0 if that of the interface is right.
@@ -55,10 +55,29 @@ impl Mtu {
 /// Limits the network to a path that carries packets of `path` bytes.
 pub fn fit_path(spec: &mut NetworkSpec, path: u32) {
     let path = path.max(PATH_MIN);
-    spec.driver_options.remove(MEASURED);
+    forget_path(&mut spec.driver_options);
     if payload(spec, path) < Mtu::of(spec).ipv4 {
         spec.driver_options.insert(MEASURED.into(), path.to_string());
+        let link = Mtu::of(spec).link;
+        let ceiling = spec.driver_options.insert(MTU.into(), link.to_string());
+        spec.driver_options
+            .insert(CEILING.into(), ceiling.unwrap_or_default());
     }
+}
+
+/// Undoes [`fit_path`].
+fn forget_path(options: &mut BTreeMap<String, String>) {
+    options.remove(MEASURED);
+    match options.remove(CEILING) {
+        Some(ceiling) if ceiling.is_empty() => options.remove(MTU),
+        Some(ceiling) => options.insert(MTU.into(), ceiling),
+        None => None,
+    };
+}
+
+/// Whether the paths are too narrow for the network's interfaces. Releases before 0.5.0 set no MTU on routes.
+pub fn needs_route_mtu(spec: &NetworkSpec) -> bool {
+    option(spec, MEASURED).is_some() && Mtu::of(spec).of_routes() != 0
 }
 
 fn option(spec: &NetworkSpec, key: &str) -> Option<u32> {
@@ -82,6 +101,7 @@ fn minimum(spec: &NetworkSpec) -> u32 {
 pub fn subtract_headers(spec: &mut NetworkSpec) {
     spec.driver_options.remove(REQUESTED);
     spec.driver_options.remove(MEASURED);
+    spec.driver_options.remove(CEILING);
     let Some(underlay) = option(spec, MTU) else { return };
     let mtu = payload(spec, underlay).max(minimum(spec));
     if let Some(requested) = spec.driver_options.insert(MTU.into(), mtu.to_string()) {
@@ -92,17 +112,18 @@ pub fn subtract_headers(spec: &mut NetworkSpec) {
 /// Returns a stored network's options as the user gave them.
 pub fn requested_options(spec: &NetworkSpec) -> BTreeMap<String, String> {
     let mut options = spec.driver_options.clone();
-    options.retain(|key, _| key != MEASURED || !spec.is_overlay());
-    if spec.is_overlay()
-        && let Some(requested) = options.remove(REQUESTED)
-    {
-        options.insert(MTU.into(), requested);
+    if spec.is_overlay() {
+        forget_path(&mut options);
+        if let Some(requested) = options.remove(REQUESTED) {
+            options.insert(MTU.into(), requested);
+        }
     }
     options
 }
 
 fn ceiling(spec: &NetworkSpec) -> u32 {
-    let mtu = option(spec, MTU).unwrap_or(UNDERLAY - VXLAN_BYTES);
+    let is_limited = spec.driver_options.contains_key(CEILING);
+    let mtu = option(spec, if is_limited { CEILING } else { MTU }).unwrap_or(UNDERLAY - VXLAN_BYTES);
     match spec.encrypted() {
         // The kernel limits a VXLAN interface by the one that it is bound to.
         true => mtu.min(TUNNEL - VXLAN_BYTES),
@@ -135,12 +156,20 @@ mod tests {
                 ..NetworkSpec::default()
             };
             subtract_headers(&mut spec);
-            let before = Mtu::of(&spec);
+            let before = spec.clone();
             fit_path(&mut spec, 1000);
             fit_path(&mut spec, path);
             let mtu = Mtu::of(&spec);
             assert_eq!((mtu.link, mtu.of_routes()), expected, "{path} {option:?}");
-            assert_eq!((mtu.ceiling, requested_options(&spec)), (before.ceiling, options));
+            assert_eq!(requested_options(&spec), options);
+            assert_eq!(
+                super::option(&spec, MTU).unwrap_or(1450),
+                mtu.link,
+                "as 0.4.0 reads it"
+            );
+            assert_eq!(needs_route_mtu(&spec), path == 1280);
+            fit_path(&mut spec, 9001);
+            assert_eq!(spec, before);
         }
     }
 

@@ -4,6 +4,7 @@ use super::report::Report;
 use super::survey::{CONTROL_PORT, Server, Survey, addresses_of};
 use crate::facts::{Address, Facts};
 use ipnet::Ipv4Net;
+use shoal_api_types::network::Network;
 use shoal_node_core_doctor::cluster::{is_encrypted as is_encrypted_cluster, is_private};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -67,6 +68,30 @@ pub fn is_encrypted(survey: &Survey, chosen: &[Ipv4Addr]) -> bool {
                 .iter()
                 .all(|server| server.is_new() && server.can_encrypt)
                 && !chosen.iter().copied().all(is_private)
+        }
+    }
+}
+
+/// Refuses new hosts in the subnet of the ingress network, into which the nodes would route their replies.
+pub fn check_ingress(
+    survey: &Survey,
+    candidates: &[Vec<Ipv4Addr>],
+    networks: &[Network],
+    report: &mut Report,
+) {
+    let Some(ingress) = networks.iter().find(|network| network.ingress) else {
+        return;
+    };
+    let pools = ingress.ipam.config.iter();
+    for subnet in pools.filter_map(|pool| pool.subnet.parse::<Ipv4Net>().ok()) {
+        for (server, own) in survey.servers.iter().zip(candidates) {
+            if let Some(address) = own.iter().find(|ip| server.is_new() && subnet.contains(*ip)) {
+                report.error(
+                    server,
+                    format!("the nodes cannot reach its address {address}, which is in the ingress network's subnet {subnet}"),
+                    format!("shoal network update {} --subnet auto", ingress.name),
+                );
+            }
         }
     }
 }

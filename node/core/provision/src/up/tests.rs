@@ -2,6 +2,7 @@ use super::addresses::{self, Probes};
 use super::roles::{self, Step};
 use super::*;
 use crate::{Build, Destination, Facts, Format, Index};
+use shoal_api_types::network::{IpamConfig, Network};
 use shoal_api_types::swarm::Node;
 use std::net::SocketAddrV4;
 
@@ -50,6 +51,27 @@ pub(super) fn errors(check: impl FnOnce(&mut Report)) -> String {
     let mut report = Report::default();
     check(&mut report);
     report.errors().join("\n")
+}
+
+#[test]
+fn a_new_host_in_the_ingress_subnet_is_refused() {
+    let mut ingress = Network {
+        name: "mesh".into(),
+        ingress: true,
+        ..Network::default()
+    };
+    let pool = IpamConfig {
+        subnet: "10.255.0.0/16".into(),
+        ..IpamConfig::default()
+    };
+    ingress.ipam.config = vec![pool].into();
+    let networks = [ingress];
+    let candidates = ["10.255.0.1", "10.255.0.2", "10.0.0.3"].map(|ip| vec![ip.parse().unwrap()]);
+    assert_eq!(
+        errors(|report| addresses::check_ingress(&cluster("m.."), &candidates, &networks, report)),
+        "h2: the nodes cannot reach its address 10.255.0.2, which is in the ingress network's subnet 10.255.0.0/16\n    \
+         fix: shoal network update mesh --subnet auto"
+    );
 }
 
 #[test]

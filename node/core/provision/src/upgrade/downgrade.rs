@@ -52,9 +52,22 @@ pub fn check_features(
     ))
 }
 
+/// `narrow` names the networks that work only with an MTU on their routes.
+pub fn check_networks(version: &str, narrow: &[&str]) -> Result<(), String> {
+    if narrow.is_empty() || release(version) >= [0, 5, 0] {
+        return Ok(());
+    }
+    Err(format!(
+        "could not go back to {version}: the MTU between the nodes is too small for it to carry these networks with IPv6: {}\n\
+         fix: stay on this release, or raise that MTU to 1340 (1420 for encrypted networks) and wait two minutes",
+        narrow.join(", ")
+    ))
+}
+
 /// The automatic behaviour that ends with a return to this version.
 pub fn warning(version: &str) -> Option<&'static str> {
     (release(version) < [0, 5, 0]).then_some(
-        "0.4.0 includes no restic, so backups need restic 0.17.1 or later on each node. For new networks it assumes an MTU of 1500 between the nodes",
+        "0.4.0 includes no restic, so backups need restic 0.17.1 or later on each node. Existing networks keep their MTU, \
+         but for new ones it assumes 1500 between the nodes. Its nodes cannot connect over a path that silently drops packets of their interfaces' MTU",
     )
 }

@@ -223,7 +223,7 @@ fn malformed_versions_and_claims_are_harmless() {
 
 #[test]
 fn going_back_needs_a_named_release_that_knows_all_features() {
-    use super::downgrade::{check_features, check_host};
+    use super::downgrade::{check_features, check_host, check_networks};
     let mut host = Facts::parse("data-format shoal-1", 0);
     check_host(&host, "0.4.0+100.abc", true).unwrap();
     check_host(&host, "0.4.0", false).unwrap_err();
@@ -241,6 +241,13 @@ fn going_back_needs_a_named_release_that_knows_all_features() {
         "shoald 0.5.0, commit c, feature level 8",
     ];
     assert_eq!(lines.map(crate::Build::feature_level), [0, 7, 8]);
+    check_networks("0.4.0", &[]).unwrap();
+    check_networks("0.5.0", &["ingress"]).unwrap();
+    assert!(
+        check_networks("0.4.0", &["ingress"])
+            .unwrap_err()
+            .contains(": ingress\n")
+    );
     check_features("0.4.0", 7, 7, &[]).unwrap();
     let error = check_features("0.5.0", 8, 9, &[(8, "this"), (9, "a new label")]).unwrap_err();
     assert!(error.contains("has used: a new label\n"), "{error}");

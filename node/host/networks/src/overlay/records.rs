@@ -25,8 +25,8 @@ impl NetworkTable {
                 // The default route is over the gateway bridge, not over the network itself.
                 internal: true,
                 attachable: segment.attachable,
-                // The containers' rules lower it. After a downgrade, any other value would cost running containers their names.
-                options: [(MTU.to_owned(), segment.mtu.ceiling.to_string())].into(),
+                // After a downgrade, any other value would cost running containers their names.
+                options: [(MTU.to_owned(), segment.mtu.link.to_string())].into(),
                 enable_ipv6: segment.six.is_some(),
                 subnets: subnets(segment),
                 link: segment.bridge.clone(),
