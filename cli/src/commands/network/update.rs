@@ -1,6 +1,5 @@
 //! `network update`: changes the subnet or the encryption of an overlay network that is in use.
 
-use super::encryption;
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
@@ -43,17 +42,6 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     if given(m, "encrypt") {
         let encrypt = on(m, "encrypt");
         send(s, &network, json!({"Encrypt": encrypt})).await?;
-        if encrypt
-            && network
-                .options
-                .get("encrypted")
-                .is_none_or(|value| value == "false")
-        {
-            encryption::verify(s, async {
-                send(s, &network, json!({"Encrypt": false})).await.map(drop)
-            })
-            .await?;
-        }
         println!(
             "Network {name} is {}encrypted.",
             if encrypt { "" } else { "not " }

@@ -88,12 +88,6 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
         lock::how_to_unlock(s).await?;
     }
     if encrypts {
-        let undo = async {
-            let mut swarm: Json = s.client.get("/swarm").await?;
-            swarm["Spec"]["Labels"][shoal_api_types::labels::ENCRYPT] = json!("false");
-            send(s, &swarm, None).await
-        };
-        encryption::verify(s, undo).await?;
         println!("All overlay networks are encrypted.");
     }
     Ok(0)

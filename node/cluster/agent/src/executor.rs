@@ -127,6 +127,11 @@ pub trait Executor: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Exchanges probes on the port of encrypted networks. Returns the ids of the nodes whose probes did not arrive.
+    async fn probe_tunnel_port(&self) -> Result<Vec<String>, TaskError> {
+        Ok(Vec::new())
+    }
+
     /// Probes some paths to other nodes, and avoids the tasks behind broken ones. If this node reaches no other, returns some of
     /// them; `cross_checked` says that those of the previous call reach each other.
     async fn check_paths(&self, _cross_checked: bool, _timeout: Duration) -> Vec<NodeId> {

@@ -191,6 +191,12 @@ impl Executor for TaskRunner {
             .map_err(fatal)
     }
 
+    async fn probe_tunnel_port(&self) -> Result<Vec<String>, TaskError> {
+        let overlays = self.overlays.clone();
+        let probed = tokio::task::spawn_blocking(move || overlays.probe_tunnel_port());
+        probed.await.map_err(fatal)?.map_err(fatal)
+    }
+
     async fn check_paths(&self, cross_checked: bool, timeout: Duration) -> Vec<NodeId> {
         let overlays = self.overlays.clone();
         networks::probe(move || overlays.check_paths(cross_checked, timeout)).await
@@ -358,7 +364,7 @@ impl Executor for TaskRunner {
             return Ok(());
         }
         let container = self.inspect(task).await?;
-        let reachable = listening::await_http(self, task, &container, report_delay);
+        let reachable = listening::await_reachable(self, task, &container, report_delay);
         if !health::is_checked(&container) {
             listening::await_listening(task, container.state.pid).await;
             reachable.await;

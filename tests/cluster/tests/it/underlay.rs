@@ -5,6 +5,7 @@ use crate::mesh::{exec, places, resolve};
 use crate::mixed_builds::earlier;
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, Provider, World, eventually, run_ok};
+use std::path::PathBuf;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -125,7 +126,7 @@ fn repair_overlap(c: &Cluster, server: &Host) {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn networks_fit_the_hosts_and_follow_a_narrowing_path() {
     let mut c = Cluster::form(1, 1);
-    let (server, visitor) = (c.world.host(), c.world.outsider());
+    let (mut server, visitor) = (c.world.host(), c.world.outsider());
     deploy(&c, "");
     let addresses = places(&c.hosts[0], "web", "shop");
     assert!(
@@ -139,7 +140,7 @@ fn networks_fit_the_hosts_and_follow_a_narrowing_path() {
 
     // Without an ICMP error, and too narrow for the IPv6 of the ingress network.
     for host in &c.hosts {
-        filter(host, "iifname eth0 meta l4proto udp meta length > 1280 drop");
+        filter(host, "iifname eth0 meta length > 1280 drop");
         sh(
             host,
             "for file in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 1 >$file; done",
@@ -155,6 +156,17 @@ fn networks_fit_the_hosts_and_follow_a_narrowing_path() {
         "host2: no network problems found",
     );
     assert_eq!([c.pids(0), c.pids(1)], before);
+    let task = shoal(&c.hosts[1], "ps -q");
+    let page = shoal(&c.hosts[0], &format!("exec {} cat /www/page", task.trim()));
+    assert_eq!(page.lines().count(), PAGE_BYTES / 2);
+
+    let token = shoal(&c.hosts[0], "swarm join-token -q manager");
+    let join = format!("swarm join --token {} {}:2377", token.trim(), c.hosts[0].address);
+    filter(&server, "iifname eth0 tcp sport 2377 drop");
+    server.start();
+    has(&refusal(&server, &join), "network update ingress --subnet auto");
+    filter(&server, "iifname eth0 meta length > 1280 drop");
+    shoal(&server, &join);
 }
 
 #[test]
@@ -225,12 +237,26 @@ fn encryption_is_turned_on_under_running_tasks() {
     );
 
     filter(host, "udp dport 4790 drop");
-    has(&refusal(host, "network update ingress --encrypt"), "4790/udp");
+    let version = || host.api("GET", "/swarm", None).json()["Version"].clone();
+    let unchanged = version();
+    let blocked = format!(
+        "node host1 ({}) receives nothing from host2 on 4790/udp",
+        host.address
+    );
+    for line in ["network update ingress --encrypt", "swarm update --encrypt"] {
+        let refused = refusal(host, line);
+        has(&refused, &blocked);
+        assert!(!refused.contains("updated"), "{refused}");
+    }
+    assert_eq!(version(), unchanged);
+    assert!(!sh(host, "ip link").contains(": ow"), "no tunnel exists");
     await_traffic(&c, &visitor);
 
+    // The second check runs while the tunnel has the port.
     filter(host, "iifname eth0 udp dport 4789 drop");
-    shoal(host, "swarm update --encrypt");
+    shoal(host, "network update shop --encrypt");
     await_mtu(&c, 1326);
+    shoal(host, "swarm update --encrypt");
     await_traffic(&c, &visitor);
     has(
         &refusal(host, "network update shop --encrypt=false"),
@@ -252,6 +278,28 @@ fn encryption_is_turned_on_under_running_tasks() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn encrypted_paths_survive_two_nodes_with_one_address() {
+    let mut c = Cluster::form(2, 0);
+    let mut worker = c.world.host();
+    worker.start();
+    let leader = &c.hosts[0];
+    shoal(leader, "swarm update --encrypt");
+    let token = shoal(leader, "swarm join-token -q worker");
+    // The leader sees the request come from the manager that forwards it.
+    let join = format!("swarm join --token {} {}:2377", token.trim(), c.hosts[1].address);
+    shoal(&worker, &join);
+    let former = shoal(&worker, "info --format {{.Swarm.NodeID}}");
+    shoal(&worker, "swarm leave");
+    shoal(&worker, &join);
+    shoal(leader, &format!("node rm --force {}", former.trim()));
+    eventually("all paths work", LIMIT, || {
+        let output = leader.shoal_command(&["network", "doctor"]).output().unwrap();
+        output.status.success().then_some(())
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn encryption_works_between_public_addresses_behind_nat() {
     let advertise_public = |host: &mut Host| host.address = host.public_address.clone();
     let mut c = Cluster::form_in(World::on(Provider::Google), 1, 1, advertise_public);
@@ -261,13 +309,40 @@ fn encryption_works_between_public_addresses_behind_nat() {
     await_traffic(&c, &visitor);
 }
 
+/// Restarts each daemon with other programs.
+fn install(c: &mut Cluster, programs: Option<PathBuf>) {
+    for host in 0..c.hosts.len() {
+        c.hosts[host].stop();
+        c.hosts[host].programs.clone_from(&programs);
+        c.hosts[host].start();
+        c.await_ready(c.hosts.len());
+    }
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn mixed_builds_connect_over_a_narrow_path() {
+    for mut builds in [[earlier(), None], [None, earlier()]].map(IntoIterator::into_iter) {
+        let c = Cluster::form_prepared(2, 0, |host| {
+            host.programs = builds.next().unwrap();
+            filter(host, "iifname eth0 meta length > 1280 drop");
+        });
+        let label = "x".repeat(4000);
+        ok(
+            &c.hosts[1],
+            &format!("node update --label-add large={label} host1"),
+        );
+        has(&shoal(&c.hosts[1], "node inspect host1"), &label);
+    }
+}
+
 #[test]
 #[ignore = "needs the programs of an earlier build"]
 fn mixed_builds_repair_the_mtu_and_name_the_overlap() {
     let mut c = Cluster::form_of_builds(&[earlier(), earlier(), earlier()]);
     let visitor = c.world.outsider();
     // Its address is above those that the services get.
-    let server = (0..4).map(|_| c.world.host()).collect::<Vec<_>>().pop().unwrap();
+    let server = (0..10).map(|_| c.world.host()).collect::<Vec<_>>().pop().unwrap();
     deploy(&c, "");
     assert_eq!(
         places(&c.hosts[0], "web", "shop").first(),
@@ -275,15 +350,28 @@ fn mixed_builds_repair_the_mtu_and_name_the_overlap() {
     );
     await_mtu(&c, 1450);
     let before = [c.pids(0), c.pids(2)];
-    for host in 0..3 {
-        c.hosts[host].stop();
-        c.hosts[host].programs = None;
-        c.hosts[host].start();
-        c.await_ready(3);
-    }
+    install(&mut c, None);
     await_mtu(&c, 1400);
     await_traffic(&c, &visitor);
     assert_eq!([c.pids(0), c.pids(2)], before);
+
+    // After going back, a running task learns new names, and a new task gets the lower MTU.
+    install(&mut c, earlier());
+    c.sleepers(0, "new", 1, &["--network", "shop"]);
+    eventually("the name resolves", LIMIT, || {
+        resolve(&c.hosts[2], "app", "new").pop_first()
+    });
+    for service in ["web", "app"] {
+        shoal(
+            &c.hosts[0],
+            &format!("service update --force --no-resolve-image {service}"),
+        );
+    }
+    await_mtu(&c, 1400);
+    await_traffic(&c, &visitor);
+    shoal(&c.hosts[0], "service rm new");
+
+    install(&mut c, None);
     repair_overlap(&c, &server);
     await_traffic(&c, &visitor);
     await_no_problems(&c.hosts[0]);

@@ -111,7 +111,7 @@ impl<'a> Conversation<'a> {
             }
             Some(from_manager::Message::LogStart(start)) => self.logs.start(start),
             Some(from_manager::Message::LogStop(stop)) => self.logs.stop(&stop.subscription),
-            Some(from_manager::Message::Examine(examine)) => self.examine(examine.question),
+            Some(from_manager::Message::Examine(examine)) => self.examine(examine),
             Some(from_manager::Message::ProbeHosts(request)) => {
                 crate::data_path::respond(session.shared.executor.clone(), request, self.out.clone());
             }
@@ -139,19 +139,23 @@ impl<'a> Conversation<'a> {
     }
 
     /// In the background: it takes some milliseconds, and the session must keep receiving.
-    fn examine(&self, question: String) {
+    fn examine(&self, request: dispatcher::Examine) {
         // Too many are under way: the manager's request times out.
         let Ok(answer) = self.findings.clone().try_reserve_owned() else {
             return;
         };
         let executor = self.session.shared.executor.clone();
         tokio::spawn(async move {
-            let (differences, error) = match executor.examine().await {
+            let found = match request.tunnel_port {
+                true => executor.probe_tunnel_port().await,
+                false => executor.examine().await,
+            };
+            let (differences, error) = match found {
                 Ok(differences) => (differences, String::new()),
                 Err(error) => (Vec::new(), error.to_string()),
             };
             answer.send(Findings {
-                question,
+                question: request.question,
                 differences,
                 error,
             });

@@ -45,6 +45,7 @@ impl ClusterSettings for Control {
         }
         if encrypts_all(&spec_from(&spec, &cluster.spec)?) && !encrypts_all(&cluster.spec) {
             check_keys(&ledger.state()).map_err(error::precondition)?;
+            self.check_tunnel_port().await?;
             require(
                 ledger,
                 Scope::Nodes,

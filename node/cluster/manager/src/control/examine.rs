@@ -18,21 +18,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 impl NetworkDoctor for Control {
     async fn examine_networks(&self) -> Result<Vec<Shown>> {
         let state = self.manager.ledger.current().await?;
-        let me = self.manager.ledger.consensus().me().node.to_string();
-        let managers = self.manager.ledger.managers();
-        let others = managers.into_iter().filter(|(node, _)| *node != me);
-        let others = futures_util::future::join_all(others.map(|(_, addr)| self.examined_by(addr)));
-        let (here, others) = tokio::join!(self.manager.examiner.ask(&self.manager.sessions), others);
-        let mut found: HashMap<String, Examined> = HashMap::new();
-        for one in here.into_iter().chain(others.into_iter().flatten()) {
-            // A session that has just moved may be known to two managers: the one that was answered counts.
-            let known = found
-                .get(&one.node_id)
-                .is_some_and(|known| known.error.is_empty());
-            if !known {
-                found.insert(one.node_id.clone(), one);
-            }
-        }
+        let mut found = self.examine_nodes(ExamineRequest::default()).await;
         // A node that is down is reported once, and not again by each node whose probes it left unanswered.
         let down = state
             .nodes()
@@ -76,13 +62,33 @@ impl NetworkDoctor for Control {
 }
 
 impl Control {
+    /// Asks all connected nodes at once, and returns their responses by id.
+    pub(super) async fn examine_nodes(&self, request: ExamineRequest) -> HashMap<String, Examined> {
+        let me = self.manager.ledger.consensus().me().node.to_string();
+        let managers = self.manager.ledger.managers();
+        let others = managers.into_iter().filter(|(node, _)| *node != me);
+        let others = futures_util::future::join_all(others.map(|(_, addr)| self.examined_by(addr, request)));
+        let (here, others) = tokio::join!(self.manager.examiner.ask(&self.manager.sessions, request), others);
+        let mut found: HashMap<String, Examined> = HashMap::new();
+        for one in here.into_iter().chain(others.into_iter().flatten()) {
+            // A session that has just moved may be known to two managers: the one that was answered counts.
+            let known = found
+                .get(&one.node_id)
+                .is_some_and(|known| known.error.is_empty());
+            if !known {
+                found.insert(one.node_id.clone(), one);
+            }
+        }
+        found
+    }
+
     /// A manager that cannot be asked has no nodes, as far as anybody can know.
-    async fn examined_by(&self, addr: String) -> Vec<Examined> {
+    async fn examined_by(&self, addr: String, request: ExamineRequest) -> Vec<Examined> {
         let Ok(channel) = self.manager.ledger.peers.channel(&addr) else {
             return Vec::new();
         };
         let mut client = MembershipClient::new(channel);
-        match tokio::time::timeout(CALL_TIMEOUT, client.examine(ExamineRequest {})).await {
+        match tokio::time::timeout(CALL_TIMEOUT, client.examine(request)).await {
             Ok(Ok(answer)) => answer.into_inner().nodes,
             _ => Vec::new(),
         }

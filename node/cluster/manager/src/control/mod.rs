@@ -4,6 +4,7 @@
 mod attachments;
 mod backups;
 mod cluster;
+mod encryption;
 mod examine;
 mod ingress;
 mod labels;

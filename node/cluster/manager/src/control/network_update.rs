@@ -1,8 +1,8 @@
 //! `POST /shoal/networks/{id}/update`: the subnet and the encryption of a running overlay network.
 
+use super::Control;
 use super::networks::find_network;
 use crate::feature_level::{self, Scope};
-use crate::ledger::Ledger;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::network::{NetworkUpdateRequest, NetworkUpdateResponse};
 use shoal_node_core_cluster::allocator::{renumber, settings};
@@ -11,10 +11,11 @@ use shoal_raft_objects::{FeatureLevel, Network, Now, ServiceId, Write};
 
 /// A request that was interrupted between its writes can be repeated.
 pub(super) async fn update(
-    ledger: &Ledger,
+    control: &Control,
     id: &str,
     request: &NetworkUpdateRequest,
 ) -> Result<NetworkUpdateResponse> {
+    let ledger = &control.manager.ledger;
     let refused = |why: String| Error::invalid(format!("could not update network {id}: {why}"));
     let decide = |state: &State| {
         let old = find_network(state, id)?;
@@ -27,7 +28,11 @@ pub(super) async fn update(
         Ok::<_, Error>((Vec::from_iter(write), (services, progress)))
     };
     // A request that is refused, or changes nothing, must not lock earlier releases out.
-    let (writes, _) = decide(&ledger.current().await?)?;
+    let state = ledger.current().await?;
+    let (writes, _) = decide(&state)?;
+    if request.encrypt == Some(true) && !find_network(&state, id)?.spec.encrypted() {
+        control.check_tunnel_port().await?;
+    }
     if !writes.is_empty() {
         feature_level::require(ledger, Scope::Nodes, FeatureLevel::V8, "`network update`").await?;
     }

@@ -154,7 +154,7 @@ impl ClusterNetworks for Control {
     }
 
     async fn update_network(&self, id: &str, request: NetworkUpdateRequest) -> Result<NetworkUpdateResponse> {
-        super::network_update::update(&self.manager.ledger, id, &request).await
+        super::network_update::update(self, id, &request).await
     }
 
     async fn remove_network(&self, id: &str) -> Result<()> {

@@ -3,7 +3,7 @@
 use super::Sessions;
 use parking_lot::Mutex;
 use shoal_api_wire::dispatcher::{Examine, Findings, from_manager};
-use shoal_api_wire::membership::Examined;
+use shoal_api_wire::membership::{ExamineRequest, Examined};
 use shoal_raft_objects::NodeId;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(crate) struct Examiner {
 
 impl Examiner {
     /// Every node that has its session here; those that do not answer in time say so.
-    pub async fn ask(&self, sessions: &Sessions) -> Vec<Examined> {
+    pub async fn ask(&self, sessions: &Sessions, request: ExamineRequest) -> Vec<Examined> {
         let question = format!("{:032x}", rand::random::<u128>());
         let asked = sessions.nodes().into_iter().map(|node| {
             let (answer, answered) = oneshot::channel();
@@ -28,6 +28,7 @@ impl Examiner {
             self.open.lock().insert(key.clone(), answer);
             let message = from_manager::Message::Examine(Examine {
                 question: question.clone(),
+                tunnel_port: request.tunnel_port,
             });
             let told = sessions.tell(&node, message);
             async move {

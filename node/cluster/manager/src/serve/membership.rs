@@ -24,7 +24,7 @@ impl Membership for Service {
     async fn examine(&self, request: Request<ExamineRequest>) -> Result<Response<ExamineResponse>, Status> {
         self.0.manager_caller(request.extensions())?;
         let manager = self.0.manager()?;
-        let nodes = manager.examiner.ask(&manager.sessions).await;
+        let nodes = manager.examiner.ask(&manager.sessions, *request.get_ref()).await;
         Ok(Response::new(ExamineResponse { nodes }))
     }
 

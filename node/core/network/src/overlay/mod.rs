@@ -42,7 +42,7 @@ pub use plan::{Fenced, OverlayPlan, Problem, Segment};
 pub use probes::{Outcome, Probe, Station};
 pub use shoal_raft_objects::network_entry::EndpointEntry;
 pub use shoal_raft_objects::{Attachment, Condition, NodeId};
-pub use tunnel::{Key, Tunnel, tunnel_name, write_key};
+pub use tunnel::{Key, Tunnel, port as tunnel_port, tunnel_name, write_key};
 
 use crate::netplan::LINK_NAME_BYTES_MAX;
 

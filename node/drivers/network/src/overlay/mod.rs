@@ -19,6 +19,7 @@ mod maps;
 mod neighbour_limits;
 mod neighbours;
 mod path_mtu;
+mod port_probe;
 mod probe;
 mod relay;
 pub(crate) mod routes;
@@ -48,6 +49,7 @@ pub use host_probe::probe_hosts;
 pub use inside::{Inside, answer_over};
 pub use interface::InterfaceSettings;
 pub use path_mtu::measure_paths;
+pub use port_probe::PortProbe;
 pub use probe::send_probes;
 
 /// The overlay half of the namespace that opened this (the daemon's).

@@ -6,16 +6,37 @@ use crate::cleanup::STALE_VETH_DELAY;
 use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_network::overlay::{Layout, Outcome};
-use shoal_node_drivers_network::overlay::send_probes;
+use shoal_node_drivers_network::overlay::{PortProbe, send_probes};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How often a difference in the fast path must be seen before it is reported.
 const BYPASS_CHECKS: u32 = 3;
 /// Ports that one warning names.
 const PORTS_SHOWN_MAX: usize = 10;
+/// Together long enough for a busy node to begin late, and shorter than a manager waits.
+const PORT_ROUNDS: usize = 16;
+const PORT_ROUND: Duration = Duration::from_millis(250);
 
 impl OverlayNetworks {
+    /// Returns the ids of the nodes whose probes do not arrive on the port of encrypted networks. All nodes must call it at the
+    /// same time. Blocks for four seconds.
+    pub fn probe_tunnel_port(&self) -> Result<Vec<String>> {
+        let now = &self.0.inner.overlay.now;
+        let paths = || now.lock().paths();
+        let Some(own) = paths().beacon else {
+            return Ok(Vec::new());
+        };
+        let has_tunnel = now.lock().plan().is_some_and(|plan| plan.tunnel.is_some());
+        let mut probe = PortProbe::open(own, has_tunnel, paths().beacons()).map_err(Error::internal)?;
+        for _ in 0..PORT_ROUNDS {
+            // A node that has just joined may expect probes before it is known here.
+            probe.exchange(paths().beacons().into_values(), PORT_ROUND);
+        }
+        Ok(probe.unheard().map(ToString::to_string).collect())
+    }
+
     /// Sends probes to the other nodes over each network, and describes those that fail. Blocks for up to two seconds.
     pub fn probe(&self) -> Result<Vec<String>> {
         let probes = self
