@@ -13,7 +13,7 @@ mod shop;
 mod site;
 
 use sample::{Release, Sample};
-use shoal_tests_harness::{Host, World, eventually, run_ok, tar_of};
+use shoal_tests_harness::{Host, Provider, World, eventually, run_ok, tar_of};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -94,7 +94,7 @@ fn the_data_of_a_released_build_is_taken_up_whole() {
 #[ignore = "makes what the other case needs, with the binaries of a released build"]
 fn make_the_data() {
     let to = PathBuf::from(std::env::var("SHOAL_RELEASED").expect("SHOAL_RELEASED=FILE"));
-    let mut world = World::new();
+    let mut world = World::on(Provider::Lan);
     let mut host = world.host();
     let image = host.dir().join("image");
     std::fs::create_dir_all(&image).expect("a folder");

@@ -1,7 +1,7 @@
 //! Unpacks a sample, puts its programs back, and starts hosts at the time when it was made.
 
 use super::folder;
-use shoal_tests_harness::{Host, Tool, World, require, run_ok};
+use shoal_tests_harness::{Host, Provider, Tool, World, require, run_ok};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -47,7 +47,8 @@ impl Sample {
             ("FAKE_UTIME", "0".into()),
         ];
         let sample = Sample {
-            world: World::new(),
+            // The first sample is from this subnet, and its node looks for a new address only there.
+            world: World::on(Provider::Lan),
             clock: clock.map(|(name, value)| (name.into(), value)).into(),
             daemons: Vec::new(),
             lock: None,
