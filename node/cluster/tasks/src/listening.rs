@@ -4,7 +4,7 @@
 use crate::{TaskRunner, health, networks};
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels;
-use shoal_node_core_host::task::routed_port::ClosedPort;
+use shoal_node_core_host::task::routed_port::{ClosedPort, published_on_loopback};
 use shoal_raft_objects::{PortConfig, Task};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -43,16 +43,19 @@ async fn await_published(task: &Task, pid: i64) {
     }
 }
 
-/// Returns once a proxy could connect to the task's HTTP port, if it has a route, or once its process is gone.
-pub async fn await_http(
+/// Returns once a proxy could connect to the task's HTTP port, or once its process is gone. A task without a route is only
+/// held back while it [listens on loopback alone](published_on_loopback).
+pub async fn await_reachable(
     runner: &TaskRunner,
     task: &Task,
     container: &ContainerInspect,
     report_delay: &(dyn Fn(String) + Sync),
 ) {
-    let Some(port) = http_port(task, container) else {
+    let routed = http_port(task, container);
+    if routed.is_none() && (task.ports.is_empty() || container.network_settings.networks.contains_key("host"))
+    {
         return;
-    };
+    }
     let mut address = None;
     for attachment in &task.networks {
         let network = networks::wait(&runner.overlays, attachment.network.as_str()).await;
@@ -64,6 +67,9 @@ pub async fn await_http(
     let (mut known, mut changed_at) = (BTreeSet::new(), began);
     let (mut reported, mut reported_at) = (String::new(), began);
     while let Some(listeners) = read_listeners(container.state.pid).await {
+        let Some(port) = routed.or_else(|| published_on_loopback(task, &listeners)) else {
+            break;
+        };
         if is_reachable(&listeners, address, port).await {
             break;
         }
@@ -73,6 +79,7 @@ pub async fn await_http(
         let closed = ClosedPort {
             port,
             is_healthy: health::is_checked(container),
+            may_initialize: routed.is_none() && container.mounts.iter().any(|mount| mount.rw),
             listeners: &known,
             unchanged: changed_at.elapsed(),
         };

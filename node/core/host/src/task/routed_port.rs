@@ -1,28 +1,44 @@
-//! Judges a starting task whose HTTP port accepts no connection from outside its container.
+//! Judges a starting task whose HTTP port or published port accepts no connection from outside its container.
 //!
 //! The verdict is the task's error while it stays `Starting`. It fails an update or a deploy, but never stops the task: one that
 //! was only slow becomes ready when it listens.
 
 use super::start;
-use shoal_api_types::labels::{HTTP_PORT, PROGRESS_DEADLINE};
+use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT, PROGRESS_DEADLINE};
 use shoal_raft_objects::Task;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The beginnings of the task's error before and after its time limit. Managers and clients of other releases read them.
-pub const WAITING: &str = "waiting for HTTP port";
-pub const UNREACHABLE: &str = "unreachable HTTP port";
+pub const WAITING: &str = "waiting for TCP port";
+pub const UNREACHABLE: &str = "unreachable TCP port";
 /// For a server that has evidently started.
 const STARTED_TIMEOUT: Duration = Duration::from_secs(20);
 /// A port for metrics or debugging may open long before the application's.
 const OTHER_PORT_TIMEOUT: Duration = Duration::from_secs(120);
 const NAMED_MAX: usize = 4;
 
+/// A published port on which the task listens, if it listens only on loopback. Such a task serves no client. Other closed ports
+/// are allowed, as in Docker.
+pub fn published_on_loopback(task: &Task, listeners: &BTreeSet<SocketAddr>) -> Option<u16> {
+    let is_tcp = task
+        .ports
+        .iter()
+        .all(|port| matches!(port.protocol.as_str(), "" | "tcp"));
+    if !is_tcp || listeners.iter().any(|own| !own.ip().is_loopback()) {
+        return None;
+    }
+    let mut published = task.ports.iter().map(|port| port.target_port);
+    published.find(|port| listeners.iter().any(|own| own.port() == *port))
+}
+
 pub struct ClosedPort<'a> {
     pub port: u16,
     /// It has passed a health check.
     pub is_healthy: bool,
+    /// It may be a database that initializes its files. Images such as MongoDB's listen on loopback meanwhile.
+    pub may_initialize: bool,
     pub listeners: &'a BTreeSet<SocketAddr>,
     /// Since the listeners last changed.
     pub unchanged: Duration,
@@ -41,8 +57,12 @@ impl ClosedPort<'_> {
         if limit.is_zero() || self.unchanged < limit {
             return format!("{WAITING} {port}: {found}");
         }
+        let alternative = match task.service.labels.contains_key(HTTP_HOST) {
+            true => format!("set {HTTP_PORT} to its port"),
+            false => "do not publish it".into(),
+        };
         format!(
-            "{UNREACHABLE} {port}: {found}; make it listen on 0.0.0.0:{port}, or set {HTTP_PORT} to its port \
+            "{UNREACHABLE} {port}: {found}; make it listen on 0.0.0.0:{port}, or {alternative} \
              (for a slow start, set {PROGRESS_DEADLINE})"
         )
     }
@@ -50,7 +70,7 @@ impl ClosedPort<'_> {
     /// Zero for none.
     fn time_limit(&self, task: &Task) -> Duration {
         let labels = &task.service.labels;
-        if self.listeners.is_empty() || labels.contains_key(PROGRESS_DEADLINE) {
+        if self.listeners.is_empty() || self.may_initialize || labels.contains_key(PROGRESS_DEADLINE) {
             start::progress_deadline(labels, &task.spec).unwrap_or(start::DEADLINE_DEFAULT)
         } else if self.is_healthy || self.listeners.iter().any(|own| own.port() == self.port) {
             STARTED_TIMEOUT
@@ -63,6 +83,24 @@ impl ClosedPort<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_published_port_counts_only_if_the_task_serves_no_client() {
+        let mut task = Task::default();
+        task.ports.push(shoal_raft_objects::PortConfig {
+            target_port: 80,
+            ..Default::default()
+        });
+        for (listeners, expected) in [
+            ("127.0.0.1:80", Some(80)),
+            ("", None),
+            ("127.0.0.1:81", None),
+            ("[::1]:80 0.0.0.0:81", None),
+        ] {
+            let parsed = listeners.split(' ').filter_map(|own| own.parse().ok()).collect();
+            assert_eq!(published_on_loopback(&task, &parsed), expected, "{listeners}");
+        }
+    }
 
     #[test]
     fn weaker_evidence_gets_more_time() {
@@ -82,6 +120,7 @@ mod tests {
                 let text = ClosedPort {
                     port: 80,
                     is_healthy,
+                    may_initialize: false,
                     listeners,
                     unchanged,
                 }

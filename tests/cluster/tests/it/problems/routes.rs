@@ -37,13 +37,14 @@ fn a_healthy_version_with_an_unreachable_port_is_rolled_back() {
                 std::fs::write(&file, json!({"services": {"web": web}}).to_string()).unwrap();
             };
             let config = host.dir().join("client");
-std::fs::create_dir_all(config.join("cli-plugins")).unwrap();
-std::os::unix::fs::symlink(require(Tool::Compose), config.join("cli-plugins/docker-compose")).unwrap();
-let deploy = format!("--config {} stack deploy -c {} shop", config.display(), file.display());
+            let plugins = config.join("cli-plugins");
+            std::fs::create_dir_all(&plugins).unwrap();
+            std::os::unix::fs::symlink(require(Tool::Compose), plugins.join("docker-compose")).unwrap();
+            let deploy = format!("--config {} stack deploy -c {} shop", config.display(), file.display());
             write("80");
             shoal(host, &deploy);
             write("127.0.0.1:80");
-            has(&fails(host, &words(&deploy)), "HTTP port 80: the container listens on 127.0.0.1:80;");
+            has(&fails(host, &words(&deploy)), "TCP port 80: the container listens on 127.0.0.1:80;");
             await_page(host, "http://shop.lan");
         });
         scope.spawn(|| {
@@ -52,8 +53,24 @@ let deploy = format!("--config {} stack deploy -c {} shop", config.display(), fi
                 host,
                 &words("service update --label-add shoal.http.port=81 label"),
             );
-            has(&shown, "HTTP port 81: the container listens on 0.0.0.0:80;");
+            has(&shown, "TCP port 81: the container listens on 0.0.0.0:80;");
             await_page(host, "http://label.lan");
+        });
+        scope.spawn(|| {
+            let options = "--no-resolve-image --stop-signal KILL --update-order start-first -p 8080:80";
+            shoal(
+                host,
+                &format!("service create {options} --name published {IMAGE} httpd -f -h /www"),
+            );
+            let update = [
+                "service",
+                "update",
+                "--args",
+                "httpd -f -h /www -p 127.0.0.1:80",
+                "published",
+            ];
+            has(&fails(host, &update), "or do not publish it");
+            await_page(host, "http://127.0.0.1:8080/");
         });
         has(&fails(host, &words(&service("late", "3000"))), ":3000;");
         await_problem(host, "late=port-unreachable", true);

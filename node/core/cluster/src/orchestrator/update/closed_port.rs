@@ -1,4 +1,4 @@
-//! Ends an update whose new task accepts no connection on its HTTP port.
+//! Ends an update whose new task accepts no connection on its port.
 
 use crate::{images, volumes};
 use shoal_api_types::labels::{COMPOSE, PROGRESS_DEADLINE};
