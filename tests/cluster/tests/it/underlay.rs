@@ -262,6 +262,10 @@ fn encryption_is_turned_on_under_running_tasks() {
         &refusal(host, "network update shop --encrypt=false"),
         "whole cluster",
     );
+    has(
+        &refusal(host, "swarm update --encrypt=false"),
+        "from host2 on 4789/udp",
+    );
     ok(host, "network create -d overlay -o encrypted=false later");
     assert_eq!(
         host.api("GET", "/networks/later", None).json()["Options"]["encrypted"],

@@ -43,9 +43,12 @@ impl ClusterSettings for Control {
         } else if let Some(setting) = newer_setting(&spec_from(&spec, &cluster.spec)?) {
             require(ledger, Scope::Managers, FeatureLevel::V1, setting).await?;
         }
-        if encrypts_all(&spec_from(&spec, &cluster.spec)?) && !encrypts_all(&cluster.spec) {
+        let encrypt = encrypts_all(&spec_from(&spec, &cluster.spec)?);
+        if !encrypt && encrypts_all(&cluster.spec) {
+            self.check_data_port(false).await?;
+        } else if encrypt && !encrypts_all(&cluster.spec) {
             check_keys(&ledger.state()).map_err(error::precondition)?;
-            self.check_tunnel_port().await?;
+            self.check_data_port(true).await?;
             require(
                 ledger,
                 Scope::Nodes,

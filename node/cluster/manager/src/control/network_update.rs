@@ -30,8 +30,10 @@ pub(super) async fn update(
     // A request that is refused, or changes nothing, must not lock earlier releases out.
     let state = ledger.current().await?;
     let (writes, _) = decide(&state)?;
-    if request.encrypt == Some(true) && !find_network(&state, id)?.spec.encrypted() {
-        control.check_tunnel_port().await?;
+    if let Some(encrypt) = request.encrypt
+        && encrypt != find_network(&state, id)?.spec.encrypted()
+    {
+        control.check_data_port(encrypt).await?;
     }
     if !writes.is_empty() {
         feature_level::require(ledger, Scope::Nodes, FeatureLevel::V8, "`network update`").await?;

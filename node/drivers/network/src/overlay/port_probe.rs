@@ -1,6 +1,6 @@
-//! Tests the port of encrypted networks without a tunnel: each node sends datagrams to the others, and notes whose arrive.
+//! Tests the ports of plain and encrypted networks: each node sends datagrams to the others, and notes whose arrive.
 //!
-//! A raw socket gets a copy of those that pass the firewall, also while a tunnel has the port. WireGuard ignores them.
+//! A raw socket gets a copy of those that pass the firewall, also while a tunnel has the port. VXLAN and WireGuard ignore them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +16,7 @@ use shoal_node_os::netns::is_detached;
 use super::beacon;
 use crate::error::{Error, Result};
 
-/// A probe consists of this and the MAC address of its sender's beacon.
+/// A probe consists of this, its port and the MAC address of its sender's beacon.
 const MAGIC: [u8; 4] = *b"shpp";
 const UDP_BYTES: u32 = 8;
 
@@ -25,7 +25,7 @@ pub struct PortProbe {
     sender: UdpSocket,
     /// `None` on a rootless node whose tunnel has the port, since it cannot open a raw socket.
     receiver: Option<OwnedFd>,
-    unheard: BTreeMap<[u8; 6], NodeId>,
+    unheard: BTreeMap<(u16, [u8; 6]), NodeId>,
 }
 
 impl PortProbe {
@@ -39,22 +39,29 @@ impl PortProbe {
             true => bound.map(OwnedFd::from),
             false => Some(raw_receiver().map_err(failed)?),
         };
+        let mut unheard = BTreeMap::new();
+        for (node, (mac, _)) in expected {
+            unheard.extend((!is_detached()).then(|| ((own.port, mac), node.clone())));
+            unheard.insert((port, mac), node);
+        }
         Ok(Self {
             own,
             sender: beacon::sender(&own)?,
             receiver,
-            unheard: expected.into_iter().map(|(node, (mac, _))| (mac, node)).collect(),
+            unheard,
         })
     }
 
     /// Sends a probe to each target, and receives for `duration`.
     pub fn exchange(&mut self, targets: impl Iterator<Item = Station>, duration: Duration) {
         let deadline = Instant::now() + duration;
-        let probe = [&MAGIC[..], &self.own.mac].concat();
         for (_, address) in targets {
-            // The target reports a probe that could not be sent.
-            let _ = self.sender.send_to(&probe, (address, tunnel_port(self.own.port)));
-            self.receive(Duration::ZERO);
+            for port in [self.own.port, tunnel_port(self.own.port)] {
+                let probe = [&MAGIC[..], &port.to_be_bytes(), &self.own.mac].concat();
+                // The target reports a probe that could not be sent.
+                let _ = self.sender.send_to(&probe, (address, port));
+                self.receive(Duration::ZERO);
+            }
         }
         while let Some(left) = deadline.checked_duration_since(Instant::now()) {
             self.receive(left);
@@ -70,14 +77,16 @@ impl PortProbe {
         let mut packet = [0_u8; 128];
         if let Ok((length, _)) = rustix::net::recv(socket, &mut packet, RecvFlags::DONTWAIT)
             && let Some((head, mac)) = packet[..length].split_last_chunk::<6>()
+            && let Some((head, port)) = head.split_last_chunk::<2>()
             && head.ends_with(&MAGIC)
         {
-            self.unheard.remove(mac);
+            self.unheard.remove(&(u16::from_be_bytes(*port), *mac));
         }
     }
 
-    pub fn unheard(&self) -> impl Iterator<Item = &NodeId> {
-        self.unheard.values().filter(|_| self.receiver.is_some())
+    pub fn unheard(&self) -> impl Iterator<Item = (&NodeId, u16)> {
+        let unheard = self.unheard.iter().filter(|_| self.receiver.is_some());
+        unheard.map(|((port, _), node)| (node, *port))
     }
 }
 

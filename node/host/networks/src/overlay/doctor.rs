@@ -20,7 +20,7 @@ const PORT_ROUNDS: usize = 16;
 const PORT_ROUND: Duration = Duration::from_millis(250);
 
 impl OverlayNetworks {
-    /// Returns the ids of the nodes whose probes do not arrive on the port of encrypted networks. All nodes must call it at the
+    /// Returns `NODE:PORT` for the probes that do not arrive on the ports of plain and encrypted networks. All nodes must call it at the
     /// same time. Blocks for four seconds.
     pub fn probe_tunnel_port(&self) -> Result<Vec<String>> {
         let now = &self.0.inner.overlay.now;
@@ -34,7 +34,10 @@ impl OverlayNetworks {
             // A node that has just joined may expect probes before it is known here.
             probe.exchange(paths().beacons().into_values(), PORT_ROUND);
         }
-        Ok(probe.unheard().map(ToString::to_string).collect())
+        Ok(probe
+            .unheard()
+            .map(|(node, port)| format!("{node}:{port}"))
+            .collect())
     }
 
     /// Sends probes to the other nodes over each network, and describes those that fail. Blocks for up to two seconds.
