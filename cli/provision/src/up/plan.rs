@@ -68,6 +68,7 @@ impl Plan {
 
         let probes = ports::check(&hosts, &survey, &programs, &candidates).await?;
         let addresses = addresses::choose(&survey, &candidates, &probes, &mut report);
+        addresses::check_bridges(&survey, &candidates, &mut report);
         stop_at_errors(&report)?;
         let firewalls = firewall::changes(&survey, &addresses, &mut report);
         let mut plan = Plan {

@@ -127,9 +127,14 @@ pub trait Executor: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Exchanges probes on the port of encrypted networks. Returns the ids of the nodes whose probes did not arrive.
+    /// Exchanges probes on the ports of plain and encrypted networks. Returns `NODE:PORT` of those that did not arrive.
     async fn probe_tunnel_port(&self) -> Result<Vec<String>, TaskError> {
         Ok(Vec::new())
+    }
+
+    /// The address to which the other nodes send overlay traffic. By default it is the source of this node's session.
+    fn data_path_address(&self) -> Option<std::net::Ipv4Addr> {
+        None
     }
 
     /// Probes some paths to other nodes, and avoids the tasks behind broken ones. If this node reaches no other, returns some of

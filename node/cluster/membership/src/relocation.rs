@@ -1,12 +1,12 @@
 //! Chooses a node's addresses after its host's have changed. Pure: the host's addresses are an argument.
 //!
 //! An address that was seen on an interface follows that interface. One that never was on this host belongs to something that
-//! forwards connections, such as a NAT gateway, and stays.
+//! forwards connections, such as a NAT gateway, and stays unless [`translated`] replaces it.
 
 use crate::address::HostAddress;
 use crate::state_file::Saved;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// `saved` with each address that the host has lost replaced by the one that its interface has now.
 pub(crate) fn relocated(saved: &Saved, host: &[HostAddress]) -> Saved {
@@ -39,6 +39,18 @@ pub(crate) fn relocated(saved: &Saved, host: &[HostAddress]) -> Saved {
         interfaces,
         ..saved.clone()
     }
+}
+
+/// The address to advertise after a provider has replaced the public address of a one-to-one NAT, as EC2 does at each stop.
+/// `observed` is the source that another manager sees.
+pub(crate) fn translated(saved: &Saved, observed: Ipv4Addr) -> Option<String> {
+    let IpAddr::V4(old) = ip_of(&saved.advertise_addr)? else {
+        return None;
+    };
+    let is_public = |ip: Ipv4Addr| !ip.is_private() && !ip.is_loopback() && !ip.is_unspecified();
+    let is_translated = is_public(old) && !saved.interfaces.contains_key(&old.into());
+    (is_translated && is_public(observed) && observed != old && saved.data_path_addr.is_empty())
+        .then(|| with_ip(&saved.advertise_addr, observed.into()))
 }
 
 /// Of `ip` or `ip:port`.

@@ -197,6 +197,10 @@ impl Executor for TaskRunner {
         probed.await.map_err(fatal)?.map_err(fatal)
     }
 
+    fn data_path_address(&self) -> Option<std::net::Ipv4Addr> {
+        self.overlays.data_path_address()
+    }
+
     async fn check_paths(&self, cross_checked: bool, timeout: Duration) -> Vec<NodeId> {
         let overlays = self.overlays.clone();
         networks::probe(move || overlays.check_paths(cross_checked, timeout)).await

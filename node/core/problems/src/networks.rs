@@ -2,10 +2,12 @@
 
 use crate::codes::{NETWORK_FAULT, SUBNET_CHANGING, SUBNET_OVERLAP};
 use crate::host;
+use ipnet::Ipv4Net;
 use shoal_api_types::problems::Problem;
 use shoal_node_core_cluster::allocator::{HostNetworks, renumber};
-use shoal_raft_objects::Network;
+use shoal_raft_objects::{Network, Node, NodeState};
 use shoal_raft_store::State;
+use std::net::Ipv4Addr;
 
 /// Summarizes the lasting findings of one node.
 pub fn of_node(findings: &[String]) -> Option<Problem> {
@@ -38,7 +40,42 @@ pub(crate) fn problems(state: &State) -> Vec<Problem> {
         })
     };
     let networks = state.networks().iter().filter(|network| !network.is_deleted());
-    networks.filter_map(|network| of_network(network)).collect()
+    let down = state
+        .nodes()
+        .iter()
+        .filter(|node| node.status.state == NodeState::Down);
+    let hidden = down.filter_map(|node| hidden_by_bridge(state, node));
+    networks
+        .filter_map(|network| of_network(network))
+        .chain(hidden)
+        .collect()
+}
+
+/// Another node sends its packets for this one into a local bridge.
+fn hidden_by_bridge(state: &State, node: &Node) -> Option<Problem> {
+    let address: Ipv4Addr = node.status.addr.parse().ok()?;
+    let best = |nets: &[String]| {
+        let nets = nets.iter().filter_map(|net| net.parse::<Ipv4Net>().ok());
+        nets.filter(|net| net.contains(&address))
+            .max_by_key(Ipv4Net::prefix_len)
+    };
+    let (other, bridge) = state.nodes().iter().find_map(|other| {
+        let report = other.description.underlay.as_ref()?;
+        let bridge = best(&report.bridges)?;
+        let is_used = best(&report.routes).is_none_or(|route| route.prefix_len() < bridge.prefix_len());
+        is_used.then(|| (other.display_name(), bridge))
+    })?;
+    let found = Problem {
+        hint: format!("on {other}, remove that network or run: ip route add {address} via GATEWAY"),
+        ..SUBNET_OVERLAP.because(format!(
+            "its address is in {bridge}, a bridge network of node {other}"
+        ))
+    };
+    Some(host::on_node(
+        host::about("bridge", found),
+        node.id.as_str(),
+        node.display_name(),
+    ))
 }
 
 fn unfinished_change(state: &State, network: &Network) -> Option<Problem> {

@@ -405,6 +405,8 @@ fn allocate_subnets(table: &NetworkTable, record: &mut Record) -> Result<()> {
         }
         let mut used = inner.links.used_subnets(None).map_err(Error::internal)?;
         used.extend(&theirs);
+        let nodes = inner.overlay.node_addresses.lock().clone();
+        used.extend(nodes.into_iter().map(|address| IpNet::V4(address.into())));
         let net = ipam::pick_subnet(&inner.pools, &used, v6).map_err(Error::internal)?;
         record.subnets.push(Subnet::new(net));
     }

@@ -3,7 +3,7 @@
 use crate::mesh::{exec, get, places, servers};
 use crate::recovery::await_managers;
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::{Host, World, eventually, run_ok};
+use shoal_tests_harness::{Host, Provider, World, eventually, run_ok};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -156,4 +156,51 @@ fn a_worker_finds_its_manager_by_host_name() {
             .then_some(())
     });
     worker.docker_ok(&["node", "ls"]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_manager_follows_its_new_public_address_behind_nat() {
+    let advertise_public = |host: &mut Host| host.address = host.public_address.clone();
+    let mut c = Cluster::form_in(World::on(Provider::Aws), 3, 0, advertise_public);
+    await_managers(&c.hosts[0], 3);
+    c.hosts[2].crash();
+    run_ok(c.world.router("nft").arg(
+        "insert rule ip nat in ip daddr 203.0.113.3 drop
+        insert rule ip nat in ip daddr 203.0.113.33 dnat to 172.31.16.6
+        insert rule ip nat out ip saddr 172.31.16.6 snat to 203.0.113.33",
+    ));
+    c.hosts[2].start();
+    eventually("it is reached at its new address", SOON * 2, || {
+        let shown = &c.hosts[0].api("GET", "/nodes/host3", None).json()["ManagerStatus"];
+        (shown["Reachability"] == "reachable" && shown["Addr"] == "203.0.113.33:2377").then_some(())
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn local_bridges_avoid_a_node_in_another_subnet() {
+    let world = World::new();
+    run_ok(
+        world
+            .router("ip")
+            .args(["route", "add", "172.18.0.9", "dev", "br0"]),
+    );
+    let c = Cluster::form_in(world, 1, 1, |host| {
+        if host.number == 2 {
+            readdress(host, "172.18.0.9", 32);
+            host.address = "172.18.0.9".into();
+        }
+    });
+    let manager = &c.hosts[0];
+    servers(&c, "web", 2, &["--publish=8080:80", "--replicas-max-per-node=1"]);
+    let route = run_ok(manager.command("ip").args(["route", "get", "172.18.0.9"]));
+    assert!(route.contains("dev eth0"), "{route}");
+    manager.docker_ok(&["network", "create", "--subnet=172.18.0.0/24", "own"]);
+    eventually("the bridge is named", SOON, || {
+        let problems = manager.api("GET", "/shoal/problems", None).text();
+        problems
+            .contains("172.18.0.0/24, a bridge network of node host1")
+            .then_some(())
+    });
 }

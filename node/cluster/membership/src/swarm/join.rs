@@ -29,8 +29,8 @@ const ISSUE_TIMEOUT: Duration = Duration::from_secs(12);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// A manager routes its replies to such a host into the ingress network, so it cannot report that cause itself.
 const NO_RESPONSE: &str = "it did not respond in time. Check that firewalls let this port pass, and that this host's address is \
-    outside the subnet of the cluster's ingress network (usually 10.255.0.0/16). To move that network, run on a manager: \
-    shoal network update ingress --subnet auto";
+    outside the subnets of the managers' bridges (such as docker0) and of the ingress network (usually 10.255.0.0/16). To move that \
+    network, run on a manager: shoal network update ingress --subnet auto";
 
 impl Swarm {
     pub(super) async fn join_cluster(&self, request: JoinRequest) -> Result<()> {

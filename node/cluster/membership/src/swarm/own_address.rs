@@ -3,7 +3,7 @@
 use super::Inner;
 use super::membership::Membership;
 use crate::address;
-use crate::relocation::relocated;
+use crate::relocation::{relocated, translated};
 use crate::state_file::Saved;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,7 +32,8 @@ impl OwnAddress {
         self.checked = Some(Instant::now());
         let saved = membership.saved();
         let mut found = current(&saved);
-        if let Some(addr) = on_another_interface(&found, membership, parts) {
+        let other = on_another_interface(&found, membership, parts);
+        if let Some(addr) = other.or_else(|| behind_nat(&found, membership, parts)) {
             found.advertise_addr = addr;
         }
         let checks = match self.moved.take() {
@@ -46,6 +47,15 @@ impl OwnAddress {
             tracing::warn!(%error, "could not save this host's new address");
         }
     }
+}
+
+/// Only for a manager whose old address has evidently failed: it has a session, but the leader does not reach it.
+fn behind_nat(saved: &Saved, membership: &Membership, parts: &Inner) -> Option<String> {
+    let is_connected = *membership.agent()?.connected().borrow();
+    if !is_connected || membership.manager()?.raft_status().has_quorum {
+        return None;
+    }
+    translated(saved, parts.executor.data_path_address()?)
 }
 
 /// A node that chose its address itself chooses again when its interface has none any more.

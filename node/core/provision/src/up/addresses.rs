@@ -96,6 +96,40 @@ pub fn check_ingress(
     }
 }
 
+/// Names the local bridges that hide another host, including the one that a new daemon will create. A route or `daemon.json` may
+/// already avoid that, so it is an error only beside others, such as a failed probe.
+pub fn check_bridges(survey: &Survey, candidates: &[Vec<Ipv4Addr>], report: &mut Report) {
+    let has_failed = !report.errors().is_empty();
+    for server in &survey.servers {
+        let is_bridge = |own: &&Address| {
+            ["docker", "br-"]
+                .iter()
+                .any(|name| own.interface.starts_with(name))
+        };
+        let (bridges, links): (Vec<_>, Vec<_>) = server.facts.addresses.iter().partition(is_bridge);
+        let is_on_link = |ip: Ipv4Addr| links.iter().any(|own| own.net.contains(&ip));
+        let mut subnets: Vec<_> = bridges.iter().map(|own| own.net.trunc()).collect();
+        if subnets.is_empty() {
+            let mut defaults = (17..32).map(|n| Ipv4Net::new_assert(Ipv4Addr::new(172, n, 0, 0), 16));
+            subnets.extend(defaults.find(|net| links.iter().all(|own| !net.contains(&own.net.addr()))));
+        }
+        for address in candidates.iter().filter_map(|own| own.first()) {
+            let Some(subnet) = subnets
+                .iter()
+                .find(|net| net.contains(address) && !is_on_link(*address))
+            else {
+                continue;
+            };
+            let message = format!("the subnet {subnet} of its container bridge hides the host {address}");
+            let fix = format!("give it a permanent route, like `ip route add {address} via GATEWAY`");
+            match has_failed {
+                true => report.error(server, message, fix),
+                false => report.warn(server, message, fix),
+            }
+        }
+    }
+}
+
 /// The possible addresses of each host, the best first. `selector` is an interface or a subnet.
 pub fn candidates(survey: &Survey, selector: Option<&str>, report: &mut Report) -> Vec<Vec<Ipv4Addr>> {
     let facts = || survey.servers.iter().map(|server| &server.facts);

@@ -75,6 +75,27 @@ fn a_new_host_in_the_ingress_subnet_is_refused() {
 }
 
 #[test]
+fn a_present_or_future_bridge_that_hides_a_host_is_named() {
+    let mut survey = survey(&["", ""]);
+    survey.servers[1]
+        .facts
+        .addresses
+        .retain(|own| own.interface != "docker0");
+    for (address, expected) in [
+        ("10.1.7.7", "h1: the subnet 10.1.0.0/16"),
+        ("172.17.2.9", "h2: the subnet 172.17.0.0/16"),
+    ] {
+        let mut report = Report::default();
+        addresses::check_bridges(&survey, &[vec![address.parse().unwrap()]], &mut report);
+        let warnings = report.warnings();
+        assert!(
+            matches!(&warnings[..], [only] if only.contains(expected)),
+            "{warnings:?}"
+        );
+    }
+}
+
+#[test]
 fn managers_are_an_odd_number_also_after_an_interruption() {
     for (before, after) in [
         (".", "m"),

@@ -27,7 +27,7 @@ use shoal_node_drivers_network::Error as DriverError;
 use shoal_node_drivers_network::overlay::{Overlays, Port};
 use shoal_node_metrics::{Counter, counter};
 use std::collections::{BTreeMap, HashMap};
-use std::net::Ipv6Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -53,6 +53,8 @@ pub(super) struct State {
     applying: Mutex<()>,
     data_path: data_path::DataPath,
     checks: underlay::Checks,
+    /// The other nodes' addresses, which a new local subnet must avoid. Apart from `now`, because of the order of locks.
+    pub node_addresses: Mutex<Vec<Ipv4Addr>>,
 }
 
 #[derive(Default)]
@@ -121,6 +123,7 @@ impl State {
             applying: Mutex::default(),
             data_path: Default::default(),
             checks: Default::default(),
+            node_addresses: Mutex::default(),
         })
     }
 }
@@ -139,6 +142,10 @@ impl OverlayNetworks {
         let is_check = matches!(&update, NetworkUpdate::Changed(entries) if entries.is_empty());
         let is_whole = matches!(&update, NetworkUpdate::Whole(..));
         let (plan, changes, recheck) = state.now.lock().receive(&table.inner.sid, update);
+        if changes.is_none() {
+            let beacons = state.now.lock().paths().beacons();
+            *state.node_addresses.lock() = beacons.into_values().map(|(_, address)| address).collect();
+        }
         if is_whole {
             self.report_paths();
             if plan.segments.is_empty() {

@@ -50,6 +50,12 @@ impl OverlayNetworks {
         })
     }
 
+    /// The address to which the other nodes send this node's overlay traffic.
+    pub fn data_path_address(&self) -> Option<Ipv4Addr> {
+        let now = self.0.inner.overlay.now.lock();
+        Some(now.plan()?.segments.values().next()?.local)
+    }
+
     /// The size of the largest packet that reaches all other nodes.
     pub fn path_mtu(&self) -> watch::Receiver<Option<u32>> {
         self.0.inner.overlay.checks.mtu.subscribe()
