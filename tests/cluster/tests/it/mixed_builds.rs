@@ -131,7 +131,11 @@ fn service_logs_come_from_nodes_of_both_builds() {
 fn survives_its_leaders(builds: &[Option<PathBuf>]) {
     let mut c = Cluster::form_of_builds(builds);
     let client = c.world.host();
-    c.hosts[0].docker_ok(&["network", "create", "--driver", "overlay", "mesh"]);
+    // An earlier leader would choose the hosts' subnet.
+    ok(
+        &c.hosts[0],
+        "network create --driver overlay --subnet 10.99.0.0/24 mesh",
+    );
     let file = c.hosts[0].dir().join("file");
     std::fs::write(&file, "kept").expect("a file");
     let file = file.display().to_string();
