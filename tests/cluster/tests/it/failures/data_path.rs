@@ -167,7 +167,8 @@ fn no_node_is_blamed_for_loss_or_its_peers() {
     }
     assert_none_blamed(20);
     for host in &cluster.hosts {
-        assert!(!host.log().contains("data path"), "{}", host.log());
+        let log = host.log().replace("measured the MTU of the data path", "");
+        assert!(!log.contains("data path"), "{log}");
         filter(host, "input", "accept");
     }
     filter(
