@@ -67,21 +67,24 @@ end_probe() {
     sleep 0.1
   done
   if [ "$firewall" = firewalld ]; then
-    rich_rules remove -2378 "$1"
+    rich_rules remove "$temporary_priority" "$1"
   else
-    iptables -w 30 -D INPUT -j shoal-probe
-    iptables -w 30 -F shoal-probe
-    iptables -w 30 -X shoal-probe
+    iptables -w 30 -D INPUT -j "$temporary_chain"
+    iptables -w 30 -F "$temporary_chain"
+    iptables -w 30 -X "$temporary_chain"
   fi
 }
 
 case $action-$firewall in
 probe-*)
+  # Each of the two lifelines has its own rules.
+  temporary_chain=${2##*/} temporary_priority=-2378
+  [ "$temporary_chain" = shoal-probe ] || temporary_priority=-2379
   [ -L "$2" ] || ln -s "/proc/$$" "$2"
   exec 9>"$2.firewall"
   flock 9
   end_probe "$@" &
-  if [ "$firewall" = firewalld ]; then rich_rules add -2378 "$1"; else load_chain shoal-probe "$1"; fi
+  if [ "$firewall" = firewalld ]; then rich_rules add "$temporary_priority" "$1"; else load_chain "$temporary_chain" "$1"; fi
   ;;
 update-ufw)
   ufw_rules prepend "$1"

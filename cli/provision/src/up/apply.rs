@@ -1,6 +1,7 @@
 //! Executes a plan. Each step leaves a state from which a new plan continues.
 
 use super::plan::Plan;
+use super::retry::retry;
 use super::{firewall, replace};
 use crate::host::{Host, all};
 use crate::ssh::{printable, stop_sharing};
@@ -14,14 +15,11 @@ use shoal_node_core_provision::SSH_LABEL;
 use shoal_node_core_provision::up::CONTROL_PORT;
 use shoal_node_core_provision::up::replacement::{self, PAUSED, predecessors};
 use shoal_node_core_provision::up::roles::Step;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
 /// Outlasts the search for the MTU of a path that drops large packets.
 const OVERLAY_TIMEOUT: Duration = Duration::from_secs(45);
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// On a slow host, one attempt may outlast a timeout.
-const ATTEMPTS_MIN: usize = 4;
 
 const START: &str = r#"
 systemctl reset-failed shoald.socket shoald.service 2>/dev/null || true
@@ -274,16 +272,4 @@ impl Plan {
 
 async fn node_id(host: &Host) -> Result<String> {
     Ok(host.get::<Info>("/info").await?.swarm.node_id)
-}
-
-async fn retry<T>(timeout: Duration, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
-    let (start, mut attempts) = (Instant::now(), 1);
-    loop {
-        let result = attempt().await;
-        if result.is_ok() || (start.elapsed() > timeout && attempts >= ATTEMPTS_MIN) {
-            return result;
-        }
-        attempts += 1;
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    }
 }

@@ -6,6 +6,7 @@ mod plan;
 mod ports;
 pub mod probe;
 mod replace;
+mod retry;
 mod survey;
 
 pub use plan::{Options, Plan};

@@ -12,7 +12,7 @@ use shoal_node_core_doctor::Finding;
 use shoal_node_core_provision::up::firewall::{self, Change};
 use shoal_node_core_provision::up::replacement::predecessors;
 use shoal_node_core_provision::up::roles::{self, Step};
-use shoal_node_core_provision::up::{Report, Server, Survey, addresses, checks, control_host};
+use shoal_node_core_provision::up::{Report, Server, Survey, addresses, checks, control_host, is_down};
 use shoal_node_core_provision::{Build, Destination, Package};
 use std::net::Ipv4Addr;
 
@@ -217,14 +217,6 @@ impl Plan {
             .chain(replaced)
             .collect()
     }
-}
-
-fn is_down(node: &Node) -> bool {
-    node.status.state != "ready"
-        || node
-            .manager_status
-            .as_ref()
-            .is_some_and(|status| status.reachability == "unreachable")
 }
 
 fn recorded_url(node: &Node) -> Option<String> {

@@ -5,11 +5,12 @@ use super::probe::{self, Order};
 use crate::host::{Host, all};
 use anyhow::Result;
 use shoal_node_core_provision::up::addresses::{self, Probes};
-use shoal_node_core_provision::up::{CONTROL_PORT, Survey};
+use shoal_node_core_provision::up::{CONTROL_PORT, Server, Survey};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 /// A link to the connection's shell in /proc, so that the listener ends with the connection.
 const LIFELINE: &str = "/run/shoal-probe";
+const REJOIN_LIFELINE: &str = "/run/shoal-rejoin";
 
 const LISTEN: &str = r#"
 ln -s "/proc/$$" "$1"
@@ -28,6 +29,17 @@ rm -f "$1.log" "$1.firewall""#;
 /// Returns the listener's output once it has released the ports, and the firewall is as before. A command that lost its network may have left one running.
 pub(super) async fn stop_listener(host: &Host) -> Result<String> {
     host.run(STOP, &[LIFELINE]).await
+}
+
+/// Opens a member's control port to these addresses until the connection ends.
+pub(super) async fn admit_members(
+    host: &Host,
+    survey: &Survey,
+    server: &Server,
+    sources: &[Ipv4Addr],
+) -> Result<()> {
+    host.run(STOP, &[REJOIN_LIFELINE]).await?;
+    firewall::admit_probes(host, survey, server, sources, REJOIN_LIFELINE).await
 }
 
 /// `programs` has each host's `shoal`, if it can probe.

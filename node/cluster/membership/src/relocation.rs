@@ -5,6 +5,7 @@
 
 use crate::address::HostAddress;
 use crate::state_file::Saved;
+use shoal_node_core_network::underlay::is_private;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -47,7 +48,7 @@ pub(crate) fn translated(saved: &Saved, observed: Ipv4Addr) -> Option<String> {
     let IpAddr::V4(old) = ip_of(&saved.advertise_addr)? else {
         return None;
     };
-    let is_public = |ip: Ipv4Addr| !ip.is_private() && !ip.is_loopback() && !ip.is_unspecified();
+    let is_public = |ip: Ipv4Addr| !is_private(ip) && !ip.is_unspecified();
     let is_translated = is_public(old) && !saved.interfaces.contains_key(&old.into());
     (is_translated && is_public(observed) && observed != old && saved.data_path_addr.is_empty())
         .then(|| with_ip(&saved.advertise_addr, observed.into()))

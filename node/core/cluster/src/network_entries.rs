@@ -197,7 +197,7 @@ pub(crate) fn health(node: &Node) -> PeerEntry {
     }
 }
 
-fn port(view: &State) -> u16 {
+pub(crate) fn port(view: &State) -> u16 {
     let port = view.cluster().map_or(0, |c| c.data_path_port);
     let port = u16::try_from(port).ok().filter(|p| *p > 0);
     port.unwrap_or(DATA_PATH_PORT)

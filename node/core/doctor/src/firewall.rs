@@ -38,6 +38,11 @@ pub(crate) fn check(facts: &Facts) -> Vec<Finding> {
                 format!("the nftables chain {name} drops containers' traffic by default"),
                 FORWARD_FIX,
             ));
+        } else if chain.contains("hook output") && !chain.contains("oifgroup 23130") {
+            found.push(Warning.finding(
+                format!("the nftables chain {name} drops this host's connections to containers, such as the ingress's, by default"),
+                format!("nft insert rule {name} oifgroup 0x5a5a accept"),
+            ));
         } else if chain.contains("hook input") && !table.lines().any(is_broad) {
             found.extend(closed_ports(
                 facts,
@@ -95,7 +100,10 @@ fn dropping_chains(ruleset: &str) -> Vec<(String, &str, &str)> {
             );
             let is_managed = table_name == "firewalld"
                 || table_name.starts_with("shoal-")
-                || matches!(name.as_str(), "ip filter FORWARD" | "ip filter INPUT");
+                || matches!(
+                    name.as_str(),
+                    "ip filter FORWARD" | "ip filter INPUT" | "ip filter OUTPUT"
+                );
             if !is_managed && chain.contains("policy drop") {
                 found.push((name, table, chain));
             }

@@ -5,6 +5,7 @@ use crate::overlay::{link_prefixes, tunnel_name};
 use crate::resolvconf::{self, Overrides};
 use ipnet::{IpNet, Ipv4Net};
 pub use shoal_raft_objects::node::Underlay;
+use std::net::Ipv4Addr;
 
 #[derive(Clone, Debug, Default)]
 pub struct Interface {
@@ -19,6 +20,14 @@ pub struct Interface {
 /// Whether a route stands for the Internet, as 0.0.0.0/0 and a VPN's 0.0.0.0/1 do. No subnet could avoid it.
 pub fn is_default_route(route: &IpNet) -> bool {
     route.prefix_len() < 8
+}
+
+/// Whether the address cannot be routed on the Internet. Includes 100.64.0.0/10, which VPNs use.
+pub fn is_private(address: Ipv4Addr) -> bool {
+    address.is_private()
+        || address.is_loopback()
+        || address.is_link_local()
+        || matches!(address.octets(), [100, 64..128, ..])
 }
 
 /// `sid` is the daemon's short id.

@@ -36,6 +36,13 @@ pub fn forget(protocol: Protocol, containers: &BTreeSet<IpAddr>) -> Result<usize
     })
 }
 
+/// Deletes the IPv4 flows to this UDP port.
+pub(crate) fn forget_udp_to(port: u16) -> Result<usize> {
+    forget_where([true, false], |connection| {
+        connection.protocol == Protocol::Udp.number() && connection.asked.port() == port
+    })
+}
+
 /// Where datagrams lead from now on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Led {

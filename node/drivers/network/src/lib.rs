@@ -33,7 +33,7 @@ mod userland_proxy;
 mod wsl;
 
 pub use error::{Error, Result};
-pub use firewall::{ClosedPorts, HostFirewall};
+pub use firewall::{ClosedPorts, HostFirewall, unloadable_rulesets};
 pub use links::{
     BridgePort, Counters, DefaultRoute, Inside, Interfaces, LinkWatch, Links, Route, Shown, Sub, SubKind,
     Traffic, Until, Veth, dockerd_runs, host_interfaces,

@@ -5,6 +5,7 @@ use crate::record::Record;
 use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_network::overlay::link_prefixes;
+use shoal_node_drivers_network::unloadable_rulesets;
 
 impl NetworkTable {
     pub(crate) fn configure_firewall(&self) -> Result<()> {
@@ -40,8 +41,9 @@ impl NetworkTable {
         }
     }
 
-    /// One for each chain that closes a port of the ingress. `status` and `doctor` show the part after "; fix: " as the remedy.
-    pub fn closed_port_warnings(&self) -> Vec<String> {
+    /// One for each chain that closes a port of the ingress, and for saved rules that will not load.
+    /// `status` and `doctor` show the part after "; fix: " as the remedy.
+    pub fn firewall_warnings(&self) -> Vec<String> {
         let found = self.inner.firewall.closed_ports().unwrap_or_else(|error| {
             tracing::debug!(%error, "could not check the ingress's ports in the host's firewall");
             Vec::new()
@@ -54,7 +56,7 @@ impl NetworkTable {
                 closed.chain, closed.command
             )
         });
-        warnings.collect()
+        warnings.chain(unloadable_rulesets()).collect()
     }
 
     /// Returns another program's chain that drops what containers send, if there is one.

@@ -49,6 +49,7 @@ fn faults_are_found_without_a_daemon_and_none_invented() {
     nft(
         "add table inet mine; add chain inet mine forward { type filter hook forward priority 0; policy drop; }",
     );
+    nft("add chain inet mine output { type filter hook output priority 0; policy drop; oif lo accept; }");
     let _taken = bare
         .within(|| TcpListener::bind("0.0.0.0:2377"))
         .expect("a free port");
@@ -56,6 +57,7 @@ fn faults_are_found_without_a_daemon_and_none_invented() {
     let (report, passed) = doctor(&bare);
     for finding in [
         "firewall warning the nftables chain inet mine forward",
+        "firewall warning the nftables chain inet mine output",
         "has port 2377/tcp, which",
     ] {
         assert!(!passed && report.contains(finding), "{report}");
@@ -64,6 +66,7 @@ fn faults_are_found_without_a_daemon_and_none_invented() {
     nft(
         "add rule inet mine forward iifgroup 0x5a5a accept; add rule inet mine forward oifgroup 0x5a5a accept",
     );
+    nft("insert rule inet mine output oifgroup 0x5a5a accept");
     let (report, _) = doctor(&bare);
     assert!(!report.contains("firewall warning"), "{report}");
 }

@@ -80,20 +80,27 @@ fn a_services_port_answers_link_local_clients() {
     }
 }
 
-/// systemd-networkd deletes rules of any other protocol.
+/// systemd-networkd deletes rules of any other protocol, Tailscale's have a priority, and wg-quick's have none.
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn routing_rules_have_the_protocol_kernel() {
+fn routing_rules_have_the_protocol_kernel_and_precede_vpns() {
     let cluster = Cluster::form(1, 1);
     let host = &cluster.hosts[0];
     let only_rule = || {
-        let rules = sh(host, "ip -details rule show priority 20000");
-        let (rule, _) = rules.strip_prefix("20000:")?.split_once("proto kernel")?;
-        (rules.lines().count() == 1).then(|| rule.to_owned())
+        let rules = sh(host, "ip -details rule show");
+        let (_, first) = rules.lines().nth(1)?.split_once(':')?;
+        let (rule, _) = first.split_once("proto kernel")?;
+        (rule.contains("fwmark") && rules.matches("fwmark").count() == 1).then(|| rule.to_owned())
     };
     let rule = eventually("the peer has a rule", LIMIT, only_rule);
-    sh(host, &format!("ip rule add priority 20000 {rule} protocol 90"));
-    eventually("an earlier release's rule is removed", LIMIT, only_rule);
+    for other in [
+        format!("priority 20000 {rule} protocol 90").as_str(),
+        "priority 5270 lookup 52",
+        "lookup 51820",
+    ] {
+        sh(host, &format!("ip rule add {other}"));
+        eventually(&format!("it comes first after {other}"), LIMIT, only_rule);
+    }
 }
 
 #[test]

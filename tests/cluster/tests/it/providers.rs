@@ -24,6 +24,12 @@ iptables-nft -A shoal-cluster -s 10.0.0.0/24 -p tcp --dport 2377 -j ACCEPT
 iptables-nft -A shoal-cluster -s 10.0.0.0/24 -p udp -m multiport --dports 2377,4789,4790 -j ACCEPT
 iptables-nft -I INPUT -j shoal-cluster";
 
+const FILTER_OUTGOING: &str = "iptables-nft -A OUTPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT
+iptables-nft -A OUTPUT -o lo -j ACCEPT
+iptables-nft -A OUTPUT -p udp -m multiport --dports 2377,4789,4790 -j ACCEPT
+iptables-nft -A OUTPUT -p tcp --dport 2377 -j ACCEPT
+iptables-nft -P OUTPUT DROP";
+
 fn sh(host: &Host, script: &str) -> String {
     run_ok(host.command("sh").args(["-ec", script]))
 }
@@ -149,6 +155,8 @@ fn check(provider: Provider) {
     let mut c = Cluster::form_in(World::on(provider), 1, 1, |host| {
         if provider == Provider::Oracle {
             sh(host, OPEN_FIREWALL);
+        } else if provider == Provider::DigitalOcean {
+            sh(host, FILTER_OUTGOING);
         }
     });
     let (private, visitor) = (c.world.host(), c.world.outsider());

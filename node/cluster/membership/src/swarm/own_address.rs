@@ -49,13 +49,21 @@ impl OwnAddress {
     }
 }
 
-/// Only for a manager whose old address has evidently failed: it has a session, but the leader does not reach it.
+/// A manager's old address must evidently have failed: it has a session, but the leader does not reach it. A worker follows
+/// its overlay networks, which already use the observed address.
 fn behind_nat(saved: &Saved, membership: &Membership, parts: &Inner) -> Option<String> {
     let is_connected = *membership.agent()?.connected().borrow();
-    if !is_connected || membership.manager()?.raft_status().has_quorum {
-        return None;
-    }
-    translated(saved, parts.executor.data_path_address()?)
+    let observed = parts.executor.data_path_address().filter(|_| is_connected)?;
+    let new = translated(saved, observed)?;
+    let has_moved = match saved.raft_id {
+        Some(_) => !membership.manager()?.raft_status().has_quorum,
+        // Otherwise it advertises a floating address on purpose.
+        None => address::of_host()
+            .ok()?
+            .iter()
+            .all(|own| own.net.addr() != observed),
+    };
+    has_moved.then_some(new)
 }
 
 /// A node that chose its address itself chooses again when its interface has none any more.

@@ -6,7 +6,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use settings::{is_encrypted, is_private};
+pub use settings::is_encrypted;
 pub use state::State;
 
 use crate::{Finding, Status};

@@ -5,15 +5,8 @@ use crate::Status::{Error, Note, Skipped, Warning};
 use shoal_api_types::labels::{ENCRYPT, WORKER_FORWARDING};
 use shoal_api_types::problems::{Problem, Severity};
 use shoal_api_types::swarm::ClusterInfo;
-use std::net::{IpAddr, Ipv4Addr};
-
-/// Whether the address cannot be routed on the Internet. Includes 100.64.0.0/10, which VPNs use.
-pub fn is_private(address: Ipv4Addr) -> bool {
-    address.is_private()
-        || address.is_loopback()
-        || address.is_link_local()
-        || matches!(address.octets(), [100, 64..128, ..])
-}
+use shoal_node_core_network::underlay::is_private;
+use std::net::IpAddr;
 
 pub fn is_encrypted(cluster: &ClusterInfo) -> bool {
     cluster

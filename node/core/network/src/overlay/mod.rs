@@ -17,6 +17,7 @@
 mod balance;
 mod entries;
 mod findings;
+pub mod host_ports;
 mod ingress;
 mod known;
 mod layout;

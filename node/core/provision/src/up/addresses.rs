@@ -1,11 +1,13 @@
 //! The address that each host advertises: the best one at which the others' probes arrived.
 
 use super::report::Report;
-use super::survey::{CONTROL_PORT, Server, Survey, addresses_of};
+use super::survey::{CONTROL_PORT, Server, Survey, addresses_of, is_down};
 use crate::facts::{Address, Facts};
 use ipnet::Ipv4Net;
 use shoal_api_types::network::Network;
-use shoal_node_core_doctor::cluster::{is_encrypted as is_encrypted_cluster, is_private};
+use shoal_node_core_doctor::cluster::is_encrypted as is_encrypted_cluster;
+use shoal_node_core_network::netplan::other_engines::is_engine_bridge;
+use shoal_node_core_network::underlay::is_private;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -58,6 +60,20 @@ fn translated(survey: &Survey, facts: &Facts) -> Option<Address> {
         })
 }
 
+/// A member's address. Behind NAT, a node that is cut off cannot know that its public address was replaced.
+pub(super) fn of_member(survey: &Survey, server: &Server) -> Option<Ipv4Addr> {
+    let advertised = server.advertised()?;
+    let has_moved_to = |dialed: &Ipv4Addr| {
+        !is_private(advertised)
+            && !server.facts.dialed.contains(&advertised)
+            && survey
+                .node(server)
+                .is_none_or(|node| is_down(node) || addresses_of(node).any(|seen| seen == *dialed))
+    };
+    let dialed = translated(survey, &server.facts).map(|address| address.net.addr());
+    Some(dialed.filter(has_moved_to).unwrap_or(advertised))
+}
+
 /// Whether the cluster encrypts all overlay traffic. A new one does if any of its addresses is public.
 pub fn is_encrypted(survey: &Survey, chosen: &[Ipv4Addr]) -> bool {
     match survey.cluster() {
@@ -101,11 +117,7 @@ pub fn check_ingress(
 pub fn check_bridges(survey: &Survey, candidates: &[Vec<Ipv4Addr>], report: &mut Report) {
     let has_failed = !report.errors().is_empty();
     for server in &survey.servers {
-        let is_bridge = |own: &&Address| {
-            ["docker", "br-"]
-                .iter()
-                .any(|name| own.interface.starts_with(name))
-        };
+        let is_bridge = |own: &&Address| is_engine_bridge(&own.interface);
         let (bridges, links): (Vec<_>, Vec<_>) = server.facts.addresses.iter().partition(is_bridge);
         let is_on_link = |ip: Ipv4Addr| links.iter().any(|own| own.net.contains(&ip));
         let mut subnets: Vec<_> = bridges.iter().map(|own| own.net.trunc()).collect();
@@ -145,7 +157,6 @@ pub fn candidates(survey: &Survey, selector: Option<&str>, report: &mut Report) 
     };
     let is_usable = |address: &&Address| {
         let (interface, ip) = (address.interface.as_str(), address.net.addr());
-        let is_bridge = interface.len() == 15 && interface.starts_with("br-");
         let is_selected = match selector {
             Some(text) => {
                 text == interface
@@ -153,7 +164,7 @@ pub fn candidates(survey: &Survey, selector: Option<&str>, report: &mut Report) 
                     || text.parse() == Ok(ip)
             }
             None => {
-                !is_bridge
+                !is_engine_bridge(interface)
                     && !LOCAL_INTERFACES
                         .iter()
                         .any(|prefix| interface.starts_with(prefix))
@@ -182,7 +193,7 @@ pub fn candidates(survey: &Survey, selector: Option<&str>, report: &mut Report) 
     };
     let of = |server: &Server| {
         if !server.is_new() {
-            return Vec::from_iter(server.advertised());
+            return Vec::from_iter(of_member(survey, server));
         }
         let translated = translated(survey, &server.facts);
         let mut usable: Vec<&Address> = server

@@ -1,8 +1,8 @@
 //! The addresses to which each host's firewall opens the ports between nodes: those of the other nodes, and no others.
 
-use super::replacement;
 use super::report::Report;
 use super::survey::{Server, Survey, addresses_of};
+use super::{addresses, replacement};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
@@ -37,6 +37,9 @@ pub fn changes(survey: &Survey, chosen: &[Ipv4Addr], report: &mut Report) -> Vec
         }
         let mut wanted = all.clone();
         wanted.remove(own);
+        if let Some(former) = server.advertised().filter(|address| !chosen.contains(address)) {
+            wanted.remove(&former);
+        }
         (wanted != facts.open_to || facts.lacks_iptables_chain).then(|| Change {
             added: wanted.difference(&facts.open_to).copied().collect(),
             removed: facts.open_to.difference(&wanted).copied().collect(),
@@ -44,6 +47,30 @@ pub fn changes(survey: &Survey, chosen: &[Ipv4Addr], report: &mut Report) -> Vec
         })
     };
     survey.servers.iter().zip(chosen).map(change).collect()
+}
+
+/// The addresses of the named members of its cluster that the rules of an earlier command keep from `server`.
+pub fn shut_out(survey: &Survey, server: &Server) -> Vec<Ipv4Addr> {
+    let managers = |one: &Server| -> BTreeSet<String> {
+        let known = one
+            .swarm()
+            .into_iter()
+            .flat_map(|swarm| swarm.remote_managers.iter());
+        // A manager that has restarted without a leader may know only itself.
+        let itself = one.swarm().map(|swarm| swarm.node_id.clone());
+        known
+            .map(|manager| manager.node_id.clone())
+            .chain(itself)
+            .collect()
+    };
+    let (own, open_to) = (managers(server), &server.facts.open_to);
+    survey
+        .servers
+        .iter()
+        .filter(|other| other.name != server.name && !managers(other).is_disjoint(&own))
+        .filter_map(|other| addresses::of_member(survey, other))
+        .filter(|address| !open_to.is_empty() && !open_to.contains(address))
+        .collect()
 }
 
 fn warn_of_other_nodes(survey: &Survey, report: &mut Report) {

@@ -13,4 +13,4 @@ mod survey;
 mod tests;
 
 pub use report::Report;
-pub use survey::{CONTROL_PORT, Server, Survey, control_host};
+pub use survey::{CONTROL_PORT, Server, Survey, control_host, is_down};

@@ -50,6 +50,14 @@ pub(super) fn addresses_of(node: &Node) -> impl Iterator<Item = Ipv4Addr> {
     node.status.addr.parse().ok().into_iter().chain(advertised)
 }
 
+pub fn is_down(node: &Node) -> bool {
+    node.status.state != "ready"
+        || node
+            .manager_status
+            .as_ref()
+            .is_some_and(|status| status.reachability == "unreachable")
+}
+
 fn manager_address(node: &Node) -> Option<SocketAddrV4> {
     node.manager_status.as_ref()?.addr.parse().ok()
 }
@@ -96,8 +104,17 @@ impl Survey {
     }
 
     pub fn control_port(&self, server: &Server) -> u16 {
+        // Without a leader there is no list of nodes.
+        let remembered = || -> Option<SocketAddrV4> {
+            let swarm = server.swarm()?;
+            let own = swarm
+                .remote_managers
+                .iter()
+                .find(|manager| manager.node_id == swarm.node_id)?;
+            own.addr.parse().ok()
+        };
         self.node(server)
-            .and_then(manager_address)
+            .map_or_else(remembered, manager_address)
             .map_or(CONTROL_PORT, |address| address.port())
     }
 

@@ -7,6 +7,8 @@
 //! They go directly before the chain's default. Rules that an administrator wrote (`ufw route deny`, `DOCKER-USER`) and those
 //! that protect Docker's containers so keep their effect. They match only bridges of Shoal, and stay when the daemon stops.
 //!
+//! An `OUTPUT` chain that drops gets the second rule, because the ingress's proxy connects to tasks from the host.
+//!
 //! Docker 28 and later also drop new connections to their bridges by name, and leave those rules behind. The second rule goes
 //! before them too, for a bridge of ours that has such a name.
 
@@ -33,8 +35,21 @@ pub(super) fn forward_chain(family: u8) -> ChainName<'static> {
     }
 }
 
+pub(super) fn allow_forward(socket: &mut Socket, family: u8) -> Result<bool> {
+    allow(socket, forward_chain(family), &SIDES)
+}
+
+pub(super) fn allow_output(socket: &mut Socket, family: u8) -> Result<()> {
+    let chain = ChainName {
+        family,
+        table: TABLE,
+        chain: "OUTPUT",
+    };
+    allow(socket, chain, &[Side::Destination]).map(drop)
+}
+
 /// Adds the rules, or moves them behind rules that were appended since. Returns whether the chain needs them.
-pub(super) fn allow(socket: &mut Socket, chain: ChainName<'_>) -> Result<bool> {
+fn allow(socket: &mut Socket, chain: ChainName<'_>, sides: &[Side]) -> Result<bool> {
     let Some(described) = chain.get(socket)? else {
         return Ok(false);
     };
@@ -46,8 +61,8 @@ pub(super) fn allow(socket: &mut Socket, chain: ChainName<'_>) -> Result<bool> {
         .iter()
         .position(|rule| drops_all(rule) || starts_default_of_ufw(rule));
     let before_default = rules.iter().take(default.unwrap_or(rules.len()));
-    let present = before_default.rev().take(SIDES.len()).rev().map(own_side);
-    if present.eq(SIDES.map(Some)) {
+    let present = before_default.rev().take(sides.len()).rev().map(own_side);
+    if present.eq(sides.iter().copied().map(Some)) {
         return Ok(true);
     }
     let mut request = Request::new();
@@ -59,7 +74,7 @@ pub(super) fn allow(socket: &mut Socket, chain: ChainName<'_>) -> Result<bool> {
     {
         chain.delete_rule(&mut request, handle);
     }
-    for side in SIDES {
+    for &side in sides {
         let rule = accept_rule(side);
         match default.and_then(|at| rule_handle(&rules[at])) {
             Some(handle) => chain.insert_rule_before(&mut request, handle, &rule),
@@ -140,6 +155,17 @@ pub(super) fn allow_legacy(ip6tables: bool) -> Result<bool> {
     }
     let listed = run_legacy("iptables-legacy", &["--list-rules", "FORWARD"])?;
     Ok(reaches_own_rules(&listed))
+}
+
+/// As [`allow_output`], with `iptables-legacy`.
+pub(super) fn allow_legacy_output(ip6tables: bool) -> Result<()> {
+    for program in legacy_programs(ip6tables) {
+        let listed = run_legacy(program, &["--list-rules", "OUTPUT"]).unwrap_or_default();
+        if listed.starts_with("-P OUTPUT DROP") {
+            add_legacy(program, "--append", "OUTPUT", "--dst-group")?;
+        }
+    }
+    Ok(())
 }
 
 /// As [`precede_dockers_drop`], with `iptables-legacy`.

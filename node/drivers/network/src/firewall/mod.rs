@@ -8,6 +8,7 @@ mod dbus;
 mod firewalld;
 mod input;
 mod iptables;
+mod saved;
 mod visitor;
 
 use std::time::Duration;
@@ -20,6 +21,7 @@ use crate::netlink::{Family, Socket};
 use crate::nft::{FAMILY_IP, FAMILY_IP6};
 pub use closed::ClosedPorts;
 use firewalld::Firewalld;
+pub use saved::unloadable_rulesets;
 
 /// The nftables tables whose changes call for [`HostFirewall::allow`].
 pub(crate) const TABLES: [&str; 2] = [firewalld::CHAIN.table, iptables::TABLE];
@@ -55,15 +57,17 @@ impl HostFirewall {
             Ok(active) => opened.extend(active.then_some(chain)),
             Err(error) => result = Err(error),
         };
-        let mut docker = match self.enabled[0] {
-            true => iptables::precede_dockers_legacy_drop(self.enabled[1]),
+        let mut others = match self.enabled[0] {
+            true => iptables::precede_dockers_legacy_drop(self.enabled[1])
+                .and(iptables::allow_legacy_output(self.enabled[1])),
             false => Ok(()),
         };
         for (family, enabled) in [FAMILY_IP, FAMILY_IP6].into_iter().zip(self.enabled) {
             if enabled {
                 let chain = iptables::forward_chain(family);
-                record(chain.to_string(), iptables::allow(&mut socket, chain));
-                docker = docker.and(iptables::precede_dockers_drop(&mut socket, family));
+                record(chain.to_string(), iptables::allow_forward(&mut socket, family));
+                others = others.and(iptables::allow_output(&mut socket, family));
+                others = others.and(iptables::precede_dockers_drop(&mut socket, family));
             }
         }
         if self.enabled[0] && legacy_drops() {
@@ -75,7 +79,7 @@ impl HostFirewall {
         });
         record(firewalld::CHAIN.to_string(), trusted);
         *self.opened.lock() = opened;
-        result.and(docker).and(self.open_ports(&mut socket))
+        result.and(others).and(self.open_ports(&mut socket))
     }
 
     /// Opens these TCP ports of the host, now and in each [`HostFirewall::allow`], and closes those that were opened before.

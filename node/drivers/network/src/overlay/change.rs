@@ -50,6 +50,9 @@ impl Overlays {
         if ports.is_empty() {
             return true;
         }
+        if ports.iter().any(|vip| self.sockets.lock().is_guarded(**vip)) {
+            return false;
+        }
         let mut tables = self.tables.lock();
         let parts = ports
             .iter()

@@ -15,6 +15,7 @@ mod host_probe;
 mod inside;
 mod interface;
 mod links;
+mod listeners;
 mod maps;
 mod neighbour_limits;
 mod neighbours;
@@ -28,10 +29,9 @@ mod sockets;
 pub(crate) mod table;
 mod tunnel;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use shoal_node_core_network::netplan::Protocol;
 use shoal_node_core_network::overlay::{Key, OverlayPlan, link_prefixes};
 
 use crate::error::{Error, Result};
@@ -108,9 +108,9 @@ impl Overlays {
         self.unusable.lock().clone()
     }
 
-    /// Returns the services' ports that another program or a container of this host has bound.
-    pub fn busy_ports(&self) -> BTreeSet<(Protocol, u16)> {
-        self.sockets.lock().busy()
+    /// Describes the first of the services' ports that another program or a container of this host has bound.
+    pub fn port_conflicts(&self, most: usize) -> Vec<String> {
+        self.sockets.lock().conflicts(most)
     }
 
     /// The public key of this host's encrypted path; nothing where the kernel has no such path.
@@ -169,6 +169,12 @@ impl Overlays {
         if seal.is_some() && !walk.table(&self.seal, seal.as_ref(), recheck) {
             return walk.end(None);
         }
+        if let Some(segment) = translated.filter(|_| change && !walk.found.is_empty()) {
+            // A flow that never pauses would keep the node's former public address.
+            if let Err(error) = crate::conntrack::forget_udp_to(segment.port) {
+                walk.found.push(error.to_string());
+            }
+        }
         if !plan.segments.is_empty() {
             walk.room();
         }
@@ -215,11 +221,12 @@ impl Overlays {
         }
         walk.rules(ingress);
         let rules = ingress.map(|ingress| {
+            let kept = self.sockets.lock().survey(plan, ingress);
             let mut relays = self.relays.lock();
             let balance = walk.relays(ingress, &mut relays);
             let counts = &mut self.tables.lock().counts;
             counts.take_up(&balance);
-            ruleset::ingress(ingress, &balance, counts)
+            ruleset::ingress(ingress, &balance, counts, &kept)
         });
         if ingress.is_none() {
             self.relays.lock().end();

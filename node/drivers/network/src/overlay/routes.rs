@@ -24,14 +24,16 @@ pub(crate) const RULE_FWMARK: u16 = 10;
 pub(crate) const RULE_TABLE: u16 = 15;
 const RULE_PROTOCOL: u16 = 21;
 pub(crate) const TO_TABLE: u8 = 1;
-/// Before the main table's rule.
-const PRIORITY: u32 = 20_000;
+const PRIORITY_MAX: u32 = 20_000;
+/// Leaves room for rules that are added without a priority, whose order would be reversed at 0.
+const PRIORITY_MIN: u32 = 5;
 const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_REPLACE as u16;
 
 /// A route of ours: table, target, gateway. A target on the link is its own gateway.
 type Route = (u32, IpNet, IpAddr);
-/// A rule of ours: the family, the interface that packets come in by, the mark, which is also the table, and the protocol.
-type Rule = (bool, String, u32, u8);
+/// A rule of ours: the family, the interface that packets come in by, the mark, which is also the table, the protocol and
+/// the priority.
+type Rule = (bool, String, u32, u8, u32);
 
 impl Walk<'_> {
     pub(super) fn routes(&mut self, ingress: &Ingress, index: u32) {
@@ -93,14 +95,18 @@ impl Walk<'_> {
     /// What a mark leads to. Only for what comes in over the ingress bridge: the outer packets of VXLAN carry the mark of
     /// what is in them, and would go round for ever.
     pub(super) fn rules(&mut self, ingress: Option<&Ingress>) {
-        let planned: BTreeSet<Rule> = ingress.iter().flat_map(|i| planned_rules(i)).collect();
         for v6 in [false, true] {
-            let planned: BTreeSet<Rule> = planned.iter().filter(|rule| rule.0 == v6).cloned().collect();
-            self.rules_of(v6, &planned, ingress);
+            self.rules_of(v6, ingress);
         }
     }
 
-    fn rules_of(&mut self, v6: bool, planned: &BTreeSet<Rule>, ingress: Option<&Ingress>) {
+    fn rules_of(&mut self, v6: bool, ingress: Option<&Ingress>) {
+        let plan = |priority: u32| -> BTreeSet<Rule> {
+            let all = ingress
+                .into_iter()
+                .flat_map(|ingress| planned_rules(ingress, priority));
+            all.filter(|rule| rule.0 == v6).collect()
+        };
         let mut head = [0; RULE_HEAD_BYTES];
         head[0] = family(v6);
         let build = |request: &mut Request| {
@@ -108,16 +114,17 @@ impl Walk<'_> {
         };
         let there = match self.socket.dump(build, "list routing rules") {
             Ok(messages) => messages,
-            Err(_) if v6 && planned.is_empty() => return,
+            Err(_) if v6 && plan(PRIORITY_MAX).is_empty() => return,
             Err(error) => return self.fail(error),
         };
+        let planned = plan(leading_priority(&there, v6));
         let ours = |name: &str| ingress.is_some_and(|ingress| ingress.bridge == name);
         let there: BTreeSet<Rule> = there.iter().filter_map(|m| parse_rule(m, v6)).collect();
         let gone = there
             .iter()
             .filter(|(_, name, ..)| ours(name) || is_orphan(name))
             .filter(|rule| !planned.contains(*rule));
-        // First, so that replacing the rule of an earlier release leaves no gap.
+        // First, so that replacing a rule leaves no gap.
         for rule in planned.difference(&there) {
             let mut request = Request::new();
             let create = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
@@ -154,13 +161,28 @@ fn planned_routes(ingress: &Ingress) -> BTreeSet<Route> {
     planned
 }
 
-fn planned_rules(ingress: &Ingress) -> impl Iterator<Item = Rule> + '_ {
+/// Before the rules of VPNs, which would take a response out of the wrong node. No fixed number does: the kernel puts a rule
+/// without a priority, such as wg-quick's, before all that exist.
+fn leading_priority(rules: &[Message], v6: bool) -> u32 {
+    rules
+        .iter()
+        .filter(|rule| parse_rule(rule, v6).is_none())
+        .filter_map(|rule| {
+            rule.attributes(RULE_HEAD_BYTES)
+                .u32(RULE_PRIORITY)?
+                .checked_sub(1)
+        })
+        .filter(|before| *before >= PRIORITY_MIN)
+        .fold(PRIORITY_MAX, u32::min)
+}
+
+fn planned_rules(ingress: &Ingress, priority: u32) -> impl Iterator<Item = Rule> + '_ {
     ingress.peers.values().flat_map(move |peer| {
         let families = [Some(false), peer.address6.map(|_| true)];
         families
             .into_iter()
             .flatten()
-            .map(move |v6| (v6, ingress.bridge.clone(), peer.mark, KERNEL))
+            .map(move |v6| (v6, ingress.bridge.clone(), peer.mark, KERNEL, priority))
     })
 }
 
@@ -222,21 +244,27 @@ fn parse_rule(message: &Message, v6: bool) -> Option<Rule> {
     let protocol = *attributes.get(RULE_PROTOCOL)?.first()?;
     let mark = attributes.u32(RULE_FWMARK)?;
     let ours = matches!(protocol, PROTOCOL | KERNEL) && mark.to_be_bytes()[0] == PROTOCOL;
-    let priority = attributes.u32(RULE_PRIORITY) == Some(PRIORITY);
-    if !ours || !priority {
+    let priority = attributes.u32(RULE_PRIORITY)?;
+    if !ours || attributes.u32(RULE_TABLE) != Some(mark) {
         return None;
     }
-    Some((v6, attributes.text(RULE_IIFNAME)?.to_owned(), mark, protocol))
+    Some((
+        v6,
+        attributes.text(RULE_IIFNAME)?.to_owned(),
+        mark,
+        protocol,
+        priority,
+    ))
 }
 
-fn write_rule(request: &mut Request, kind: u16, flags: u16, (v6, name, mark, protocol): &Rule) {
+fn write_rule(request: &mut Request, kind: u16, flags: u16, (v6, name, mark, protocol, priority): &Rule) {
     let mut head = [0; RULE_HEAD_BYTES];
     head[0] = family(*v6);
     head[7] = TO_TABLE;
     request.begin(kind, flags, &head);
     request
         .put_text(RULE_IIFNAME, name)
-        .put_u32(RULE_PRIORITY, PRIORITY)
+        .put_u32(RULE_PRIORITY, *priority)
         .put_u32(RULE_FWMARK, *mark)
         .put_u32(RULE_TABLE, *mark)
         .put_u8(RULE_PROTOCOL, *protocol);

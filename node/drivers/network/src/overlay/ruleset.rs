@@ -2,10 +2,11 @@
 //! addresses.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use shoal_node_core_network::netplan::Protocol;
+use shoal_node_core_network::overlay::host_ports::Kept;
 use shoal_node_core_network::overlay::{Balance, Fenced, Ingress, OverlayPlan, Tunnel, Vip};
 
 use super::maps::{Counts, Keys, balance_sets, idle_name, table_name};
@@ -91,7 +92,12 @@ pub(crate) struct Ruleset {
 }
 
 /// Published ports, where they lead (`balance`), and how answers find back.
-pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts) -> Ruleset {
+pub(super) fn ingress(
+    ingress: &Ingress,
+    balance: &Balance,
+    counts: &Counts,
+    kept: &BTreeSet<Kept>,
+) -> Ruleset {
     let bridge = &ingress.bridge;
     let mut sets = balance_sets(balance, counts, Keys::Ports, false);
     if ingress.address6.is_some() {
@@ -149,6 +155,7 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts) -> 
         tables.map(|(count, v6)| new().balance_port(&table_name(count, v6), count, v6).finish())
     };
     let mut published = vec![others()];
+    published.extend(kept.iter().map(leave_to_host));
     if ingress.address6.is_some() {
         published.extend(unforwardable(ingress, balance));
     }
@@ -219,7 +226,12 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts) -> 
                     .finish(),
             ],
         ),
-        Chain::new("input", "filter", (INPUT, BEFORE_FILTER), input(bridge, families)),
+        Chain::new(
+            "input",
+            "filter",
+            (INPUT, BEFORE_FILTER),
+            input(bridge, families, kept),
+        ),
         Chain::new(
             "output",
             "filter",
@@ -244,6 +256,14 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts) -> 
         ),
     ];
     Ruleset { sets, chains }
+}
+
+fn leave_to_host(kept: &Kept) -> Vec<u8> {
+    let (protocol, port) = kept.port;
+    let rule = Expressions::new()
+        .target_in(kept.addresses)
+        .target_port(protocol, port);
+    rule.verdict(Verdict::Accept).finish()
 }
 
 /// Leaves to the port's own socket what the kernel cannot forward: traffic to `::1` and from link-local addresses.
@@ -361,13 +381,14 @@ fn only_by_tunnel(tunnel: &Tunnel) -> Ruleset {
 }
 
 /// Nothing of the host is reached over the ingress network; a port that leads nowhere at the moment says so at once.
-fn input(bridge: &str, families: &[bool]) -> Vec<Vec<u8>> {
+fn input(bridge: &str, families: &[bool], kept: &BTreeSet<Kept>) -> Vec<Vec<u8>> {
     let new = Expressions::new;
     let over = new()
         .arrives_by(bridge)
         .direction(Direction::Original)
         .verdict(Verdict::Drop);
     let mut rules = vec![over.finish()];
+    rules.extend(kept.iter().map(leave_to_host));
     for v6 in families {
         let idle = || new().port_in_set(idle_name(*v6), *v6).target_local();
         rules.push(idle().protocol(TCP).refuse(true).finish());

@@ -6,8 +6,10 @@ use std::net::Ipv4Addr;
 
 use rustix::process::{Resource, getrlimit};
 use shoal_node_core_network::netplan::{Protocol, any_address};
-use shoal_node_core_network::overlay::{Ingress, Vip};
+use shoal_node_core_network::overlay::host_ports::{self, Keeper, Kept, Port};
+use shoal_node_core_network::overlay::{Ingress, OverlayPlan, Vip};
 
+use super::listeners;
 use crate::error::{BindError, Error, Result};
 use crate::ports::{HostPort, PortGuard, Ports};
 use crate::rootless::{Owner, close_unclaimed};
@@ -20,9 +22,49 @@ pub(super) struct Sockets {
     held: BTreeMap<Vip, Vec<PortGuard>>,
     /// Another program or a container has these.
     busy: BTreeSet<Vip>,
+    guarded: BTreeMap<Port, Keeper>,
+    kept: BTreeSet<Kept>,
+    /// These get no socket, which would keep the host's server from starting again.
+    unbound: BTreeSet<Vip>,
 }
 
 impl Sockets {
+    /// Finds the published ports that stay with the host.
+    pub fn survey(&mut self, plan: &OverlayPlan, ingress: &Ingress) -> BTreeSet<Kept> {
+        // The rules of a rootless daemon do not see the host's traffic.
+        if shoal_node_os::netns::is_detached() {
+            return BTreeSet::new();
+        }
+        self.guarded = host_ports::guarded(plan, &listeners::ssh_config());
+        // At boot only the resolver is sure to start before this daemon.
+        for (&port, _) in self
+            .guarded
+            .iter()
+            .filter(|(_, keeper)| **keeper != Keeper::Resolver)
+        {
+            self.unbound
+                .extend([false, true].map(|v6| host_ports::vip(port, v6)));
+        }
+        let others = |port: Port| {
+            let is_free = |v6: &bool| !self.held.contains_key(&host_ports::vip(port, *v6));
+            let families = [false, true].into_iter().filter(is_free);
+            Vec::from_iter(families.flat_map(|v6| listeners::of(port, v6)))
+        };
+        let published = |port: Port| is_published(ingress, &host_ports::vip(port, false));
+        self.kept = host_ports::kept(&self.guarded, published, others);
+        for kept in &self.kept {
+            self.unbound
+                .insert(host_ports::vip(kept.port, kept.addresses.addr().is_ipv6()));
+        }
+        self.unbound.retain(|vip| is_published(ingress, vip));
+        self.kept.clone()
+    }
+
+    /// Whether a change of this port needs a new [`Sockets::survey`].
+    pub fn is_guarded(&self, vip: Vip) -> bool {
+        port_of(vip).is_some_and(|port| self.guarded.contains_key(&port))
+    }
+
     /// Holds exactly the published ports. Those that could not be bound before are tried again.
     pub fn converge(&mut self, ingress: Option<&Ingress>) {
         let Some(ingress) = ingress else {
@@ -43,6 +85,11 @@ impl Sockets {
             self.busy.remove(vip);
             if !is_published(ingress, vip) {
                 self.held.remove(vip);
+            } else if self.unbound.contains(vip) {
+                self.held.remove(vip);
+                if port_of(*vip).is_some_and(|port| !listeners::of(port, vip.is_v6()).is_empty()) {
+                    self.busy.insert(*vip);
+                }
             } else if !self.held.contains_key(vip)
                 && (self.held.len() as u64) < most
                 && let Err(Error::PortBusy {
@@ -55,8 +102,11 @@ impl Sockets {
         }
     }
 
-    pub fn busy(&self) -> BTreeSet<(Protocol, u16)> {
-        self.busy.iter().copied().filter_map(port_of).collect()
+    pub fn conflicts(&self, most: usize) -> Vec<String> {
+        let ports: BTreeSet<Port> = self.busy.iter().copied().filter_map(port_of).collect();
+        let describe =
+            |port: Port| host_ports::conflict(port, self.kept.iter().find(|kept| kept.port == port));
+        ports.into_iter().take(most).map(describe).collect()
     }
 
     fn hold(&mut self, vip: Vip, ingress: &Ingress) -> Result<()> {

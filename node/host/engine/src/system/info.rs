@@ -221,8 +221,8 @@ impl System {
                 .data_path_warning()
                 .map(|text| format!("WARNING: {text}")),
         );
-        let closed = self.networks.closed_port_warnings();
-        out.extend(closed.iter().map(|text| format!("WARNING: {text}")));
+        let firewall = self.networks.firewall_warnings();
+        out.extend(firewall.iter().map(|text| format!("WARNING: {text}")));
         let conflicts = self.networks.conflicts();
         out.extend(conflicts.iter().map(|conflict| format!("WARNING: {conflict}")));
         if out.is_empty() { Slice::nil() } else { out.into() }
@@ -231,15 +231,17 @@ impl System {
 
 fn registries(live: &Live) -> RegistryServiceConfig {
     let mut indexes: BTreeMap<String, IndexInfo> = BTreeMap::new();
+    let with_slash = |url: &String| format!("{}/", url.trim_end_matches('/'));
+    let urls: Vec<String> = live.registry_mirrors.iter().map(with_slash).collect();
     let mirrors: Slice<String> = match live.registry_mirrors.is_empty() {
         true => Slice::nil(),
-        false => live.registry_mirrors.clone().into(),
+        false => urls.clone().into(),
     };
     indexes.insert(
         "docker.io".into(),
         IndexInfo {
             name: "docker.io".into(),
-            mirrors: live.registry_mirrors.clone().into(),
+            mirrors: urls.into(),
             secure: true,
             official: true,
         },

@@ -125,14 +125,7 @@ impl NetworkTable {
     /// Describes the VXLAN ids and ports that cluster networks share with other programs of this host.
     pub(crate) fn overlay_conflicts(&self) -> Vec<String> {
         let driver = &self.inner.overlay.driver;
-        // A service's port is redirected before any socket of the host sees it, also one that Docker publishes.
-        let ports = driver.busy_ports().into_iter().take(PORTS_SHOWN_MAX);
-        let ports = ports.map(|(protocol, port)| {
-            format!(
-                "port {port}/{protocol} is published by a service and also in use by a container or program on this host, \
-                 which no longer receives traffic on that port"
-            )
-        });
+        let ports = driver.port_conflicts(PORTS_SHOWN_MAX).into_iter();
         ports.chain(driver.unusable().into_values()).collect()
     }
 }

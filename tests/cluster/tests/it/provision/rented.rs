@@ -1,9 +1,9 @@
 //! `shoal swarm up` and `shoal doctor` on the set-ups of providers.
 
-use super::servers::Servers;
+use super::servers::{Servers, TIMEOUT};
 use serde_json::Value;
-use shoal_tests_harness::{Provider, binary, run, run_ok};
-use std::net::TcpStream;
+use shoal_tests_harness::{Provider, binary, eventually, run, run_ok};
+use std::net::{TcpListener, TcpStream};
 
 fn rent(provider: Provider, count: usize) -> Servers {
     let servers = Servers::at(provider, count);
@@ -63,14 +63,34 @@ fn a_closed_firewall_opens_only_to_nodes_and_for_good() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn hosts_behind_different_nats_form_an_encrypted_cluster() {
+fn hosts_behind_different_nats_form_an_encrypted_cluster_that_follows_a_new_address() {
     let servers = rent(Provider::Google, 2);
+    let firewall = "iptables -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT; iptables -A INPUT -i lo -j ACCEPT
+        iptables -A INPUT -p tcp --dport 22 -j ACCEPT; iptables -P INPUT DROP";
+    for number in [1, 2] {
+        servers.on(number, firewall);
+    }
     run_ok(servers.world.router("nft").arg(
         "table ip apart { chain in { type filter hook prerouting priority raw; ip daddr 10.0.0.0/8 drop; }; }",
     ));
     assert!(servers.shoal("swarm up host1 host2").contains("is encrypted"));
     assert_eq!(advertised(&servers, 2), servers.hosts[1].public_address);
     assert!(is_encrypted(&servers));
+
+    // With another zone, the router forgets its translations.
+    let (old, new) = (&servers.hosts[1].public_address, "203.0.113.122");
+    let nat = run_ok(servers.world.router("nft").arg("list table ip nat")).replace(old, new);
+    run_ok(servers.world.router("nft").arg(format!(
+        "delete table ip nat\n{nat}\nadd rule ip apart in ct zone set 1"
+    )));
+    servers.configure_ssh(&format!("Host host2\nHostName {new}\nHost *"));
+    eventually("the node is down", TIMEOUT, || {
+        servers.on(1, "shoal node ls").contains("Down").then_some(())
+    });
+    servers.shoal("swarm up host1 host2");
+    eventually("the worker advertises its new address", TIMEOUT, || {
+        (advertised(&servers, 2) == new).then_some(())
+    });
 
     servers.release("earlier", "0.4.0", "echo shoald 0.4.0, commit 1; exit");
     servers.refuses(
@@ -127,4 +147,85 @@ fn the_doctor_checks_hosts_and_checklist_from_the_laptop() {
     let text = run(&mut servers.command(binary("shoal"), "doctor")).stdout;
     println!("{}", String::from_utf8_lossy(&text));
     assert!(text.starts_with(b"Node host1: "));
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_quorum_that_firewalls_keep_from_new_addresses_is_restored() {
+    let servers = rent(Provider::Oracle, 3);
+    servers.shoal("swarm up host1 host2 host3");
+    for number in [1, 2] {
+        let (host, new) = (&servers.hosts[number - 1], format!("10.0.0.15{number}"));
+        let (old, public) = (&host.address, &host.public_address);
+        servers.on(
+            number,
+            &format!(
+                "ip address del {old}/24 dev ens3; ip address add {new}/24 dev ens3
+            ip route replace default via 10.0.0.1; systemctl restart shoald"
+            ),
+        );
+        run_ok(servers.world.router("sh").arg("-ec").arg(format!(
+            "nft insert rule ip nat in ip daddr {public} dnat to {new}; ip route add {new} dev br0"
+        )));
+    }
+    assert!(
+        servers
+            .shoal("swarm up host1 host2 host3")
+            .contains("waiting for a leader")
+    );
+    assert!(servers.on(3, "cat /etc/iptables/rules.v4").contains("10.0.0.152"));
+    eventually("the temporary rules are gone", TIMEOUT, || {
+        (!servers.on(3, "iptables-save").contains("shoal-rejoin")).then_some(())
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_host_keeps_its_ssh_port_resolver_and_saved_firewall() {
+    let servers = rent(Provider::Generic, 1);
+    servers.shoal("swarm up host1");
+    let (host, create) = (
+        &servers.hosts[0],
+        "service create -d --no-resolve-image --replicas 0",
+    );
+    let _listeners = ["127.0.0.53:53", "0.0.0.0:2200", "0.0.0.0:80"]
+        .map(|at| host.within(|| TcpListener::bind(at).unwrap()));
+    servers.on(1, "echo Port 2200 >/etc/ssh/sshd_config");
+    servers.on(
+        1,
+        &format!("shoal {create} -p 22:22 -p 2200:22 -p 53:53 -p 80:80 busybox"),
+    );
+    let await_status = |text: &str| {
+        eventually(text, TIMEOUT, || {
+            Some(servers.on(1, "shoal status || true")).filter(|status| status.contains(text))
+        })
+    };
+    let status = await_status("port 22/tcp");
+    let is_open = |address: &str, port: u16| host.within(|| TcpStream::connect((address, port)).is_ok());
+    assert_eq!(
+        [22, 2200, 53, 80].map(|port| is_open("127.0.0.53", port)),
+        [true, true, true, false]
+    );
+    assert!(
+        status.contains("ssh server, which keeps it") && status.contains("DNS resolver"),
+        "{status}"
+    );
+    for port in ["2377:80", "4789:80/udp", "4790:80/udp"] {
+        servers.refuses(
+            &format!("{create} -p {port} busybox"),
+            &["the nodes reach each other on it"],
+        );
+    }
+
+    servers.on(1, "nft add table inet mine; nft list ruleset >/etc/nftables.conf");
+    let status = await_status("will load at boot");
+    servers.on(
+        1,
+        status.split('`').find(|part| part.starts_with("sed ")).unwrap(),
+    );
+    let loaded = servers.on(
+        1,
+        "unshare --net sh -ec 'nft -f /etc/nftables.conf; nft list tables'",
+    );
+    assert_eq!(loaded, "table inet shoal-user\ntable inet mine");
 }
