@@ -41,6 +41,11 @@ part_failures() {
   SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failures::
 }
 
+# Cuts each stream by a restart and by a kill: with both clients, locally, over ssh and through another node.
+part_streams() {
+  cargo_test tests/cluster --include-ignored no_cut_stream_succeeds
+}
+
 # Kills and partitions the owner, the standby and the leader of a service with automatic failover (SHOAL_FAILOVERS=50, SHOAL_SEED).
 part_failover() {
   use_previous_release
@@ -377,6 +382,9 @@ part_clients() {
   fetch_clients "$tools/clients"
   SHOAL_TEST_CLIENTS=$tools/clients cargo_test tests/conformance --ignored --test-threads=1 buildkit::clients::
 }
+
+# Compares the docker stand-in with Docker's CLI on all generated command lines. SHOAL_CASES=REGEX selects some.
+part_stand-in() { cargo_test tests/conformance --ignored stand_in::all_command_lines_agree; }
 
 # Installs, upgrades and removes the Debian package and the archive in a fresh Debian.
 part_package() { deploy/package-test ${SHOAL_RELEASE:+"$SHOAL_RELEASE"}; }

@@ -15,6 +15,7 @@ mod request;
 mod share;
 mod ssh;
 mod target;
+mod upgrade;
 #[cfg(target_os = "linux")]
 mod user_socket;
 mod users;
@@ -27,4 +28,5 @@ pub use request::{Body, ByteStream, Client, query};
 pub use share::Shared;
 pub use ssh::SSH_OPTIONS;
 pub use target::{Target, TlsFiles};
+pub use upgrade::Attachment;
 pub use users::UserCredentials;

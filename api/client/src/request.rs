@@ -6,11 +6,10 @@ use crate::link::{Brief, Link};
 use crate::target::Target;
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
-use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE, USER_AGENT};
+use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
-use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_api_types::go::percent_encode;
@@ -253,39 +252,6 @@ impl Client {
         Ok(Box::pin(lines))
     }
 
-    /// Takes the connection over (attach, exec). Returns whether the stream is raw (a terminal) by the answer's type.
-    pub async fn hijack(&self, path: &str, body: Body) -> Result<(bool, Box<dyn Duplex>)> {
-        self.upgrade("tcp", path, body, HeaderMap::new()).await
-    }
-
-    /// Takes the connection over for HTTP/2, as BuildKit's routes need.
-    pub async fn http2(&self, path: &str, headers: HeaderMap) -> Result<Box<dyn Duplex>> {
-        Ok(self.upgrade("h2c", path, Body::Empty, headers).await?.1)
-    }
-
-    async fn upgrade(
-        &self,
-        protocol: &'static str,
-        path: &str,
-        body: Body,
-        mut headers: HeaderMap,
-    ) -> Result<(bool, Box<dyn Duplex>)> {
-        headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-        headers.insert(UPGRADE, HeaderValue::from_static(protocol));
-        let response = self
-            .send(Method::POST, &self.versioned(path), body, headers, None)
-            .await?;
-        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            return Err(Self::refused(response).await);
-        }
-        let raw = response
-            .headers()
-            .get(CONTENT_TYPE)
-            .is_some_and(|t| t.as_bytes() == b"application/vnd.docker.raw-stream");
-        let upgraded = hyper::upgrade::on(response).await?;
-        Ok((raw, Box::new(TokioIo::new(upgraded))))
-    }
-
     /// The bare connection, for `system dial-stdio`.
     pub async fn dial(&self) -> Result<Box<dyn Duplex>> {
         if let Some(link) = &self.link
@@ -296,7 +262,7 @@ impl Client {
         self.connector.open().await
     }
 
-    fn versioned(&self, path: &str) -> String {
+    pub(crate) fn versioned(&self, path: &str) -> String {
         match self.is_version_agreed {
             true => format!("/v{}{path}", self.version),
             false => path.to_owned(),
@@ -321,7 +287,7 @@ impl Client {
         }
     }
 
-    async fn send(
+    pub(crate) async fn send(
         &self,
         method: Method,
         path: &str,
@@ -360,7 +326,7 @@ impl Client {
         }
     }
 
-    async fn refused(response: Response<Incoming>) -> Error {
+    pub(crate) async fn refused(response: Response<Incoming>) -> Error {
         let status = response.status().as_u16();
         let bytes = http_body_util::Limited::new(response.into_body(), ERROR_BYTES_MAX)
             .collect()

@@ -1,7 +1,7 @@
 //! Reports that an attach or exec stream from another node was cut. Clients take the end of such a stream for success, so the
 //! failure is written into the stream, and the exec's next inspect fails: the stock CLI reads a missing exit code as 0.
 
-use crate::frames::{MULTIPLEXED, RAW, frame};
+use crate::frames::{MULTIPLEXED, RAW, SYSTEM_ERROR, frame};
 use bytes::{Buf, BytesMut};
 use http::{HeaderMap, header};
 use shoal_api_backend::ApiVersion;
@@ -9,8 +9,6 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The stream number of Docker's frames for an error of the daemon.
-const SYSTEM_ERROR: u8 = 3;
 const HEAD_BYTES: usize = 8;
 const READ_BYTES: usize = 64 << 10;
 /// A stream with a longer frame is passed on as it comes.
@@ -137,7 +135,7 @@ mod tests {
             };
             copy(source, Format::Frames, &mut from, &mut got).await.unwrap();
             let whole = &sent[..length / first.len() * first.len()];
-            assert_eq!(got, [whole, &frame(SYSTEM_ERROR, &message("far"))].concat());
+            assert_eq!(got, [whole, &frame(SYSTEM_ERROR, message("far"))].concat());
             assert!(execs.remove("e") && !execs.remove("e"));
         }
     }

@@ -3,7 +3,8 @@
 
 use crate::connection::Origin;
 use crate::cut::{Format, Source};
-use crate::hijack::pump;
+use crate::hijack::{Output, pump};
+use crate::relayed_execs::{FORWARDED, RUN};
 use crate::reply;
 use axum::body::Body;
 use axum::response::Response;
@@ -14,9 +15,6 @@ use shoal_api_backend::{ApiVersion, Class, Duplex, Error};
 use shoal_api_outbound::Connection;
 use std::io;
 use std::time::Duration;
-
-/// Marks a request that was passed on; for people who read traces. What counts is the connection it came on.
-const FORWARDED: &str = "x-shoal-forwarded";
 
 /// The newest version that every released build serves. Later ones only add to it, so such a request is forwarded without a
 /// version, and gets the other node's newest.
@@ -112,7 +110,9 @@ pub(crate) async fn relay(
         return Ok(response);
     }
     let client = client.ok_or_else(|| io::Error::other("unexpected connection upgrade in the response"))?;
-    let relayed = source.map(|source| (source, Format::of(response.headers(), version)));
+    let relayed = source.map_or(Output::Plain, |source| {
+        Output::Relayed(source, Format::of(response.headers(), version))
+    });
     origin.exchange.take_over();
     let (node, origin) = (hyper::upgrade::on(&mut response), origin.clone());
     tokio::spawn(async move {
@@ -150,7 +150,7 @@ fn prepare(request: &mut Request<Body>, version: Option<ApiVersion>) -> io::Resu
     headers
         .entry(header::HOST)
         .or_insert(HeaderValue::from_static("docker"));
-    headers.insert(FORWARDED, HeaderValue::from_static("1"));
+    headers.insert(FORWARDED, HeaderValue::from(*RUN));
     *request.version_mut() = http::Version::HTTP_11;
     Ok(())
 }

@@ -15,7 +15,7 @@
 
 use crate::connection::Origin;
 use crate::cut::{self, Format, Source};
-use crate::frames::{content_type, frame};
+use crate::frames::{END, END_FRAME, MULTIPLEXED, content_type, frame};
 use crate::reply::{Answer, Failure};
 use axum::body::Body;
 use axum::response::Response;
@@ -24,6 +24,7 @@ use hyper::ext::ReasonPhrase;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use shoal_api_backend::{ApiVersion, Attached, Duplex, Error};
+use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -32,6 +33,8 @@ const COPY_BYTES: usize = 16 << 10;
 const COPY_BYTES_MAX: usize = 128 << 10;
 /// How long input is discarded after the output has ended.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
+/// For ending the input of a client that has left. Its container may never start.
+pub(crate) const INPUT_END_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client's bytes, and those for it.
 pub(crate) type Connection = TokioIo<Upgraded>;
@@ -41,6 +44,7 @@ pub(crate) struct Takeover {
     upgrade: OnUpgrade,
     origin: Origin,
     protocol: HeaderValue,
+    wants_end_frame: bool,
 }
 
 impl Takeover {
@@ -54,6 +58,7 @@ impl Takeover {
                 upgrade,
                 origin,
                 protocol: protocol.unwrap_or(HeaderValue::from_static("tcp")),
+                wants_end_frame: request.headers().contains_key(END_FRAME),
             }),
             _ => Err(Error::invalid("could not upgrade the connection: HTTP/1.1 is required").into()),
         }
@@ -122,9 +127,22 @@ impl Takeover {
     }
 
     fn reply(self, kind: &'static str, far: impl Future<Output = Attached> + Send + 'static) -> Response {
-        let origin = self.origin.clone();
-        let mut response =
-            self.serve(|connection| async move { pump(connection, &origin, far.await.stream, None).await });
+        let (origin, wants_end_frame) = (self.origin.clone(), self.wants_end_frame);
+        let mut response = self.serve(move |connection| async move {
+            let Attached { tty, stream } = far.await;
+            let output = if wants_end_frame {
+                Output::WithEndFrame { tty }
+            } else {
+                Output::Plain
+            };
+            pump(connection, &origin, stream, output).await
+        });
+        let kind = if wants_end_frame { MULTIPLEXED } else { kind };
+        if wants_end_frame {
+            response
+                .headers_mut()
+                .insert(END_FRAME, HeaderValue::from_static("1"));
+        }
         response
             .extensions_mut()
             .insert(ReasonPhrase::from_static(b"UPGRADED"));
@@ -135,53 +153,75 @@ impl Takeover {
     }
 }
 
+/// How output reaches the client.
+pub(crate) enum Output {
+    Plain,
+    WithEndFrame {
+        tty: bool,
+    },
+    /// It comes from another node.
+    Relayed(Source, Format),
+}
+
 /// Copies until the output has ended or the client has gone. The end of the client's bytes closes stdin and leaves the
-/// output alone. `relayed` describes output that comes from another node.
-pub(crate) async fn pump(
-    client: Connection,
-    origin: &Origin,
-    process: impl Duplex,
-    relayed: Option<(Source, Format)>,
-) {
+/// output alone. So does a client that leaves, as in Docker, but not the loss of a node on the way.
+pub(crate) async fn pump(client: Connection, origin: &Origin, process: impl Duplex, output: Output) {
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (mut from_process, mut to_process) = tokio::io::split(process);
     let input = async {
-        copy(&mut from_client, &mut to_process).await;
-        let _ = to_process.shutdown().await;
+        let _ = copy(&mut from_client, &mut to_process, false).await;
+        if origin.may_end_input() {
+            let _ = to_process.shutdown().await;
+        }
         origin.closed().await
     };
     let output = async {
         let _ = to_client.flush().await;
         origin.all_read().await;
-        match relayed {
-            None => copy(&mut from_process, &mut to_client).await,
-            // An error means that the client has gone.
-            Some((source, format)) => {
-                drop(cut::copy(source, format, &mut from_process, &mut to_client).await)
+        // After an error, the client has gone or misses its end frame.
+        let _ = match output {
+            Output::Plain => copy(&mut from_process, &mut to_client, false).await,
+            Output::WithEndFrame { tty } => match copy(&mut from_process, &mut to_client, tty).await {
+                Ok(()) => to_client.write_all(&frame(END, "")).await,
+                failed => failed,
+            },
+            Output::Relayed(source, format) => {
+                cut::copy(source, format, &mut from_process, &mut to_client).await
             }
-        }
+        };
         let _ = to_client.shutdown().await;
     };
     tokio::select! {
         () = input => {}
         () = output => {}
     }
+    if origin.may_end_input() {
+        let _ = tokio::time::timeout(INPUT_END_TIMEOUT, to_process.shutdown()).await;
+    }
     drop((from_process, to_process));
     // A close with unread input is a reset, which the client would report instead of the process's exit code.
-    let _ = tokio::time::timeout(DRAIN_MAX, copy(&mut from_client, &mut tokio::io::sink())).await;
+    let _ = tokio::time::timeout(DRAIN_MAX, copy(&mut from_client, &mut tokio::io::sink(), false)).await;
 }
 
 /// Copies and flushes what it has whenever it would have to wait; ends at the end or at the first error.
-async fn copy(from: &mut (impl tokio::io::AsyncRead + Unpin), to: &mut (impl tokio::io::AsyncWrite + Unpin)) {
+async fn copy(
+    from: &mut (impl tokio::io::AsyncRead + Unpin),
+    to: &mut (impl tokio::io::AsyncWrite + Unpin),
+    adds_frames: bool,
+) -> io::Result<()> {
     let mut buffer = vec![0; COPY_BYTES];
     loop {
         let count = match from.read(&mut buffer).await {
-            Ok(0) | Err(_) => return,
-            Ok(count) => count,
+            Ok(0) => return Ok(()),
+            // A process that leaves input unread ends in this way, after all its output.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Ok(()),
+            read => read?,
         };
-        if to.write_all(&buffer[..count]).await.is_err() || to.flush().await.is_err() {
-            return;
+        match adds_frames {
+            true => to.write_all(&frame(1, &buffer[..count])).await?,
+            false => to.write_all(&buffer[..count]).await?,
         }
+        to.flush().await?;
         // Much comes: fewer, larger pieces.
         if count == buffer.len() && count < COPY_BYTES_MAX {
             buffer = vec![0; count * 2];

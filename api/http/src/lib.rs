@@ -26,6 +26,7 @@ mod listen;
 mod multiplex;
 mod other_nodes;
 mod params;
+mod relayed_execs;
 mod remote;
 mod reply;
 mod router;

@@ -2,6 +2,7 @@
 
 use crate::backends::Backends;
 use crate::cut::CutExecs;
+use crate::relayed_execs::RelayedExecs;
 use crate::routes;
 use http::{HeaderName, HeaderValue};
 use shoal_api_backend::{ApiVersion, Authorizer};
@@ -13,6 +14,7 @@ pub struct Router {
     pub(crate) backends: Arc<Backends>,
     pub(crate) routes: axum::Router,
     pub(crate) cut_execs: CutExecs,
+    pub(crate) relayed_execs: RelayedExecs,
     pub(crate) oldest: ApiVersion,
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
     pub(crate) daemon_ports: Arc<OnceLock<Vec<u16>>>,
@@ -26,6 +28,7 @@ pub fn router(backends: Backends) -> Router {
         headers: common_headers(&backends),
         backends,
         cut_execs: CutExecs::default(),
+        relayed_execs: RelayedExecs::default(),
         oldest: ApiVersion::MIN,
         authorizer: None,
         daemon_ports: Arc::default(),

@@ -92,7 +92,8 @@ async fn pump(socket: WebSocketStream<Connection>, attached: Attached, binary: b
         () = input => {}
         () = answers => {}
     }
-    let _ = to_client.close().await;
+    let end_input = tokio::time::timeout(crate::hijack::INPUT_END_TIMEOUT, to_process.shutdown());
+    let _ = tokio::join!(end_input, to_client.close());
 }
 
 /// A process's output without the frames that it comes in.

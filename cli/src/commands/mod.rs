@@ -6,6 +6,7 @@ mod cluster_list;
 mod container;
 mod context;
 mod doctor;
+pub mod flag_values;
 mod image;
 mod ingress;
 mod key_file;
@@ -16,6 +17,7 @@ mod network;
 mod node;
 mod notify;
 mod options;
+mod output_file;
 mod plugin;
 mod pretty;
 mod progress;
@@ -42,7 +44,7 @@ pub fn all() -> &'static [Leaf] {
         let mut all = Vec::new();
         all.extend(container::leaves());
         all.extend(image::leaves());
-        all.push(build::leaf());
+        all.extend([build::leaf(), build::prune::leaf()]);
         all.extend(context::leaves());
         all.extend(login::leaves());
         all.extend(machine::leaves());
@@ -76,6 +78,7 @@ pub fn noun(name: &str) -> &'static str {
         "container" => "Manage containers",
         "context" => "Manage named connections to daemons",
         "image" => "Manage images",
+        "builder" => "Build images and delete the build cache",
         "network" => "Manage networks",
         "volume" => "Manage volumes",
         "backup" => "Back up volumes and the cluster on a schedule, and restore them",

@@ -168,9 +168,12 @@ impl<'a> Archive<'a> {
         }
         if kind.is_file() {
             header.set_size(found.len());
-            let file = File::open(path)?;
-            let exactly = file.take(found.len()).chain(io::repeat(0)).take(found.len());
-            return self.tar.append_data(&mut header, name, exactly);
+            let mut content = File::open(path)?.take(found.len());
+            self.tar.append_data(&mut header, name, &mut content)?;
+            return match content.limit() {
+                0 => Ok(()),
+                _ => Err(io::Error::other("the file became shorter while it was read")),
+            };
         }
         self.tar.append_data(&mut header, name, io::empty())
     }

@@ -5,5 +5,5 @@ mod confirm;
 mod join;
 
 pub use confirm::{confirm, confirm_if_interactive, is_terminal};
-pub use join::{demultiplex, join, passthrough};
+pub use join::{INCOMPLETE, demultiplex, join, passthrough};
 pub use shoal_cli_platform::terminal::{Output, Raw, hidden_line, size};

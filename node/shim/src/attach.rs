@@ -2,22 +2,18 @@
 //!
 //! A client that reads slowly holds the output back: once something waits for it, the streams that it wants are not
 //! read until it has caught up. So at most one read's worth waits per client, and nothing is dropped. A client that
-//! closes its socket is dropped, and so is one that stalls the container's main process for five minutes. An exec's client
-//! stalls only its own process, and dropping it would lose output behind exit status 0, so it has no such limit.
+//! closes its socket is dropped. [`crate::cut`] handles stalls and incomplete input.
 
 use std::os::fd::OwnedFd;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use shoal_node_drivers_shim::{Attach, frame};
 
-use crate::event_loop::{CONTAINER, EventLoop, READ_BUSY_MAX};
+use crate::event_loop::{EventLoop, READ_BUSY_MAX};
 use crate::poll::Token;
 use crate::queue::{Flow, Queue};
-
-/// How long a client may take nothing while something waits for it.
-pub const STALL_MAX: Duration = Duration::from_secs(300);
 
 pub struct Client {
     pub socket: OwnedFd,
@@ -29,6 +25,8 @@ pub struct Client {
     pub stalled: Option<Instant>,
     /// It sends nothing more.
     pub input_ended: bool,
+    /// It has sent some input.
+    pub input_begun: bool,
     /// Close it once its queue is empty.
     pub closing: bool,
     /// It has gone, but input that it sent before is still waiting in its socket.
@@ -36,11 +34,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// Since when it has held back the container's main process.
-    fn stalls_container_since(&self) -> Option<Instant> {
-        self.stalled.filter(|_| self.process == CONTAINER)
-    }
-
     fn wants_stream(&self, stream: u8) -> bool {
         if stream == 0 {
             self.wants.stdout
@@ -62,6 +55,7 @@ impl EventLoop {
             queue: Queue::default(),
             stalled: None,
             input_ended: !wants.stdin,
+            input_begun: !input.is_empty(),
             closing: false,
             gone: false,
         };
@@ -111,6 +105,15 @@ impl EventLoop {
     }
 
     pub fn client_event(&mut self, id: u32, flags: EventFlags) {
+        if flags.intersects(EventFlags::HUP | EventFlags::ERR) {
+            self.cut_input(id);
+        } else if flags.contains(EventFlags::RDHUP)
+            && let Some(client) = self.clients.get_mut(&id)
+        {
+            // A half-close: the rest of the input is in the socket.
+            client.wants.guard_input = false;
+            self.watch_client(id);
+        }
         if flags.contains(EventFlags::OUT)
             && let Some(client) = self.clients.get_mut(&id)
         {
@@ -135,30 +138,8 @@ impl EventLoop {
         }
     }
 
-    /// Let clients go that have stalled for too long; the time until the next could be due.
-    pub fn drop_stalled(&mut self) -> Option<Duration> {
-        let due: Vec<u32> = self
-            .clients
-            .iter()
-            .filter(|(_, c)| {
-                c.stalls_container_since()
-                    .is_some_and(|since| since.elapsed() >= self.stall_max())
-            })
-            .map(|(&id, _)| id)
-            .collect();
-        for id in due {
-            self.drop_client(id);
-        }
-        let limit = self.stall_max();
-        self.clients
-            .values()
-            .filter_map(Client::stalls_container_since)
-            .map(|since| limit.saturating_sub(since.elapsed()))
-            .min()
-    }
-
     fn read_client(&mut self, id: u32) {
-        let Some(client) = self.clients.get(&id) else {
+        let Some(client) = self.clients.get_mut(&id) else {
             return;
         };
         let key = client.process;
@@ -167,6 +148,7 @@ impl EventLoop {
         }
         let mut buffer = std::mem::take(&mut self.input_buffer);
         let read = rustix::io::read(&client.socket, &mut buffer[..]);
+        client.input_begun |= matches!(read, Ok(1..));
         if read == Ok(buffer.len()) {
             // Fewer, larger writes.
             buffer.resize(READ_BUSY_MAX, 0);
@@ -242,6 +224,7 @@ impl EventLoop {
 
     /// The other side has closed. Input that it sent before is still read.
     fn client_gone(&mut self, id: u32) {
+        self.cut_input(id);
         let Some(client) = self.clients.get_mut(&id) else {
             return;
         };
@@ -286,6 +269,7 @@ impl EventLoop {
     }
 
     fn drop_client(&mut self, id: u32) {
+        self.cut_input(id);
         let Some(client) = self.clients.remove(&id) else {
             return;
         };
@@ -316,6 +300,7 @@ impl EventLoop {
         }
         let mut flags = EventFlags::empty();
         flags.set(EventFlags::IN, !client.input_ended && room && !client.closing);
+        flags.set(EventFlags::RDHUP, client.wants.guard_input);
         flags.set(EventFlags::OUT, !client.queue.is_empty());
         if self.poll.set(&client.socket, Token::Client(id), flags).is_err() {
             let _ = self.poll.add(&client.socket, Token::Client(id), flags);
@@ -335,12 +320,12 @@ impl EventLoop {
     }
 
     /// Stop reading output that a client has no room for, or go on with it.
-    fn hold_or_release(&mut self, key: u32) {
+    pub fn hold_or_release(&mut self, key: u32) {
         for stream in 0..2u8 {
             let full = self
                 .clients
                 .values()
-                .any(|c| c.process == key && c.wants_stream(stream) && !c.queue.is_empty());
+                .any(|c| c.process == key && !c.closing && c.wants_stream(stream) && !c.queue.is_empty());
             let Some(process) = self.processes.get_mut(&key) else {
                 return;
             };
@@ -358,59 +343,5 @@ impl EventLoop {
                 }
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::net::UnixStream;
-
-    use super::*;
-    use crate::event_loop::{Container, Gate};
-    use crate::log::Log;
-    use crate::pipe::Pipes;
-    use crate::poll::Poll;
-
-    #[test]
-    fn a_stalled_client_is_dropped_unless_it_reads_an_exec() {
-        let container = Container {
-            run_dir: Default::default(),
-            exit_file: Default::default(),
-            running: shoal_node_drivers_shim::Running {
-                pid: 0,
-                start_ticks: 0,
-                started_at: std::time::UNIX_EPOCH,
-            },
-            gate: Gate::Open,
-            external: None,
-            kept: Vec::new(),
-            cgroup: None,
-            oom: None,
-            oom_kills: 0,
-            seccomp: None,
-            selinux_label: None,
-            own_pids: true,
-            ended: Default::default(),
-        };
-        let (poll, pipes) = (Poll::new().unwrap(), Pipes::new().unwrap());
-        let listener = UnixStream::pair().unwrap().0.into();
-        let mut shim = EventLoop::new(poll, pipes, listener, container, Log::new(None));
-        let exec = shim.new_key();
-        let _peers = [CONTAINER, exec].map(|key| {
-            let (socket, peer) = UnixStream::pair().unwrap();
-            socket.set_nonblocking(true).unwrap();
-            shim.attach(socket.into(), key, EventLoop::container_streams(false), &[], &[]);
-            shim.deliver(key, 0, false, &vec![0; 16 << 20]);
-            peer
-        });
-        assert!(shim.drop_stalled().is_some());
-        assert_eq!(shim.clients.len(), 2);
-
-        for client in shim.clients.values_mut() {
-            client.stalled = Some(client.stalled.unwrap() - STALL_MAX);
-        }
-        assert_eq!(shim.drop_stalled(), None);
-        let left: Vec<u32> = shim.clients.values().map(|client| client.process).collect();
-        assert_eq!(left, [exec]);
     }
 }

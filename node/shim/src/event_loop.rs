@@ -12,7 +12,7 @@ use shoal_node_drivers_runtime::Child;
 use shoal_node_drivers_runtime::seccomp::Program;
 use shoal_node_drivers_shim::{Exit, Lease, LogState, Notice, Running};
 
-use crate::attach::{Client, STALL_MAX};
+use crate::attach::Client;
 use crate::control::Control;
 use crate::external::External;
 use crate::log::Log;
@@ -33,7 +33,7 @@ const FULL_READS: u32 = 4;
 const IDLE: Duration = Duration::from_millis(500);
 /// Ended execs that a daemon may still ask for.
 pub const ENDED_MAX: usize = 64;
-/// After the container's end, clients get this long to take what is queued for them.
+/// After the container's end, its mounts and unread notices are kept this long. Output is kept until its client reads or leaves.
 const LINGER_MAX: Duration = Duration::from_secs(30);
 
 /// The container as the kernel has it.
@@ -139,13 +139,17 @@ impl EventLoop {
                 .add(&watchdog.reports, Token::Watchdog, EventFlags::IN)?;
         }
         loop {
-            let mut limit = self.drop_stalled();
+            let mut limit = self.cut_stalled();
             if let Some(since) = self.over {
-                let left = self.stall_max().saturating_sub(since.elapsed());
-                if left.is_zero() || (self.clients.is_empty() && !self.controls_waiting()) {
+                let left = LINGER_MAX.saturating_sub(since.elapsed());
+                let is_late = left.is_zero() && self.owner.is_none();
+                if self.clients.is_empty() && (is_late || !self.controls_waiting()) {
                     return Ok(());
                 }
-                limit = Some(limit.map_or(left, |limit| limit.min(left)));
+                if is_late {
+                    self.container.kept.clear();
+                }
+                limit = Some(left).filter(|left| !left.is_zero());
             }
             if let Some(state) = self.log.update(false) {
                 self.tell_log(state);
@@ -312,16 +316,6 @@ impl EventLoop {
         if kills > self.container.oom_kills || is_own {
             self.container.oom_kills = kills;
             self.notify(&Notice::OutOfMemory);
-        }
-    }
-
-    /// How long clients may take nothing: less once the container is over. That of a tied one is its daemon, which is gone or
-    /// takes everything in the end.
-    pub fn stall_max(&self) -> Duration {
-        match (self.owner, self.over) {
-            (Some(_), _) => Duration::MAX,
-            (None, Some(_)) => LINGER_MAX,
-            (None, None) => STALL_MAX,
         }
     }
 }

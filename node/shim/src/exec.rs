@@ -134,6 +134,7 @@ impl EventLoop {
             stdin: open_stdin,
             stdout: true,
             stderr: true,
+            guard_input: false,
         }
     }
 }

@@ -22,6 +22,7 @@ macro_rules! log_error {
 
 mod attach;
 mod control;
+mod cut;
 mod event_loop;
 mod exec;
 mod external;

@@ -5,6 +5,8 @@ use crate::process::{family, kill_family, run, run_ok};
 use crate::{binary, cgroups, docker, eventually, leaks};
 use serde_json::Value;
 use std::collections::BTreeSet;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -31,6 +33,8 @@ pub struct Host {
     pub exposed: Vec<PathBuf>,
     /// A program that root runs instead of the daemon, with the daemon's command line as its arguments.
     pub wrapper: Option<PathBuf>,
+    /// The socket that each daemon inherits.
+    listener: Option<OwnedFd>,
 }
 
 impl Host {
@@ -50,6 +54,7 @@ impl Host {
             programs: None,
             exposed: Vec::new(),
             wrapper: None,
+            listener: None,
         }
     }
 
@@ -108,6 +113,15 @@ impl Host {
         self.exposed.extend(program.parent().map(Path::to_owned));
     }
 
+    /// Holds the API's socket as systemd does, so that clients wait while no daemon runs. Call it before the first start.
+    pub fn activate_by_socket(&mut self) {
+        self.listener = Some(
+            UnixListener::bind(self.socket())
+                .expect("the API's socket")
+                .into(),
+        );
+    }
+
     pub(crate) fn daemon_program(&self) -> PathBuf {
         match &self.programs {
             Some(folder) => std::path::absolute(folder.join("shoald")).expect("the daemon's path"),
@@ -127,6 +141,14 @@ impl Host {
         if !config.exists() {
             std::fs::write(&config, "{}").expect("a configuration file");
         }
+        let (url, stdin, activate) = match &self.listener {
+            Some(listener) => (
+                "fd://".to_owned(),
+                Stdio::from(listener.try_clone().expect("the API's socket")),
+                "exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1; ",
+            ),
+            None => (self.url(), Stdio::null(), ""),
+        };
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net=/run/netns/{}", self.netns))
@@ -141,7 +163,9 @@ impl Host {
                 "-c",
             ])
             // With the descriptors of a program started by hand.
-            .arg("ulimit -Sn 1024; echo \"$0\" > /proc/sys/kernel/hostname; exec \"$@\"")
+            .arg(
+                activate.to_owned() + "ulimit -Sn 1024; echo \"$0\" > /proc/sys/kernel/hostname; exec \"$@\"",
+            )
             .arg(&self.name)
             .args(&self.wrapper)
             .args(self.login())
@@ -154,10 +178,10 @@ impl Host {
             .arg(self.dir.join("shoald.pid"))
             .arg("--config-file")
             .arg(config)
-            .args(["-H", &self.url()])
+            .args(["-H", &url])
             .args(&self.args)
             .envs(self.vars.iter().map(|(name, value)| (name, value)))
-            .stdin(Stdio::null())
+            .stdin(stdin)
             .stdout(log.try_clone().expect("a log file"))
             .stderr(log);
         self.daemon = Some(command.spawn().expect("the daemon starts"));

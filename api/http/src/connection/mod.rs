@@ -22,7 +22,7 @@ mod unread;
 
 pub(crate) use exchange::Exchange;
 pub use origin::Peer;
-pub(crate) use origin::{ClientSocket, Origin};
+pub(crate) use origin::{ClientSocket, Origin, TunnelEnd};
 
 use limit::Idle;
 use linger::Linger;

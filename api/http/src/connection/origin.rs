@@ -16,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 /// How soon a client is missed that has left an attached stream.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// For sending the bytes before a body's error, at which hyper discards its buffer.
+const FLUSH_DELAY: Duration = Duration::from_millis(100);
 
 /// The node that passed a request on, proven by its certificate.
 #[derive(Debug, Clone, Default)]
@@ -44,9 +46,17 @@ pub(crate) struct Origin {
 pub(crate) enum ClientSocket {
     Tcp(Arc<OwnedFd>),
     Unix(Arc<OwnedFd>),
-    /// A byte stream that is not a socket: cancelled at its end.
-    Tunnel(CancellationToken),
+    /// A byte stream that is not a socket.
+    Tunnel(TunnelEnd),
     Unknown,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct TunnelEnd {
+    /// Cancelled when no more of the client's bytes will come.
+    pub ended: CancellationToken,
+    /// Cancelled before that, if they have all come.
+    pub complete: CancellationToken,
 }
 
 impl ClientSocket {
@@ -57,19 +67,46 @@ impl ClientSocket {
 }
 
 impl Origin {
-    /// Ends `body` when the client has gone, which drops whatever feeds it.
+    /// Breaks `body` off when the client has gone, which drops whatever feeds it. A client that has only closed its sending
+    /// half must not receive a regular end.
     pub fn until_gone(self, body: Body) -> Body {
-        Body::from_stream(
-            body.into_data_stream()
-                .take_until(async move { self.gone().await }),
-        )
+        let state = (
+            body.into_data_stream(),
+            Box::pin(async move { self.gone().await }),
+        );
+        Body::from_stream(futures_util::stream::try_unfold(
+            state,
+            |(mut body, mut gone)| async move {
+                let next = tokio::select! {
+                    biased;
+                    next = body.next() => next,
+                    () = &mut gone => Some(Err(axum::Error::new("the client has closed its connection"))),
+                };
+                match next.transpose() {
+                    Ok(piece) => Ok(piece.map(|piece| (piece, (body, gone)))),
+                    Err(error) => {
+                        drop(body);
+                        tokio::time::sleep(FLUSH_DELAY).await;
+                        Err(error)
+                    }
+                }
+            },
+        ))
+    }
+
+    /// False if the client is another node, unless that has sent the end of its bytes: the connection may have been lost.
+    pub fn may_end_input(&self) -> bool {
+        match (&self.peer, &self.socket) {
+            (Some(_), ClientSocket::Tunnel(end)) => end.complete.is_cancelled(),
+            _ => true,
+        }
     }
 
     /// Returns when the client has closed its connection or its sending half. For replies that may stay silent for ever.
     async fn gone(&self) {
         let socket = match &self.socket {
             ClientSocket::Tcp(fd) | ClientSocket::Unix(fd) => watchable(fd),
-            ClientSocket::Tunnel(end) => return end.cancelled().await,
+            ClientSocket::Tunnel(end) => return end.ended.cancelled().await,
             ClientSocket::Unknown => return std::future::pending().await,
         };
         let Ok(socket) = socket else {
@@ -96,7 +133,7 @@ impl Origin {
         }
         let fd = match &self.socket {
             ClientSocket::Tcp(fd) | ClientSocket::Unix(fd) => fd,
-            ClientSocket::Tunnel(end) => return end.cancelled().await,
+            ClientSocket::Tunnel(end) => return end.ended.cancelled().await,
             ClientSocket::Unknown => return std::future::pending().await,
         };
         let Ok(socket) = watchable(fd) else {

@@ -1,6 +1,7 @@
 //! The layers that forward a request to another node.
 
 use super::next::{Next, Request};
+use crate::relayed_execs::Call;
 use crate::reply::Answer;
 use crate::{forward, other_nodes, remote};
 use shoal_api_backend::Route;
@@ -26,7 +27,20 @@ pub(super) async fn other_node(request: Request, next: Next<'_>) -> Answer {
             return Err(error.into());
         }
     }
-    next.run(request).await
+    let call = origin
+        .peer
+        .as_ref()
+        .and_then(|peer| Call::of(&peer.node_id, &request));
+    if let Some(call) = &call {
+        router.relayed_execs.check(call)?;
+    }
+    let response = next.run(request).await?;
+    if let Some(call) = call.filter(|_| origin.exchange.is_taken_over()) {
+        router
+            .relayed_execs
+            .insert(call, |id| router.backends.execs.contains(id));
+    }
+    Ok(response)
 }
 
 /// Forwards a client's cluster request to the leader, or to any manager if it reads a log.

@@ -2,7 +2,7 @@
 
 use super::handler::{Api, Routes};
 use crate::body;
-use crate::frames::content_type;
+use crate::frames::{SYSTEM_ERROR, content_type, frame};
 use crate::hijack::Takeover;
 use crate::params::{Params, Version};
 use crate::reply::{self, Answer, Failure};
@@ -71,6 +71,7 @@ pub(super) fn log_options(params: &Params) -> Result<Logs, Failure> {
         follow: params.flag("follow"),
         timestamps: params.flag("timestamps"),
         details: params.flag("details"),
+        hide_env: params.flag("hide-env"),
         // Anything that is no number is all of it, as in Docker.
         tail: params.get("tail").parse().ok(),
         since: params.time("since")?,
@@ -86,21 +87,21 @@ pub(super) fn log_options(params: &Params) -> Result<Logs, Failure> {
 pub(super) fn log_reply(log: LogStream, version: shoal_api_backend::ApiVersion) -> Response {
     let tty = log.tty;
     // What fails from here on is said in the log's own words: it cannot be said in a status any more.
-    let frames = log.frames.map(move |chunk| {
-        chunk.or_else(|error| {
-            let text = format!("Error grabbing logs: {}\n", os_error::reword(&error.message));
-            Ok(if tty { text.into() } else { system_error(&text) })
-        })
+    let frames = log.frames.flat_map(move |chunk| {
+        let (bytes, failure) = match chunk {
+            Ok(bytes) => (bytes, None),
+            Err(error) => {
+                let text = format!("Error grabbing logs: {}\n", os_error::reword(&error.message));
+                match tty {
+                    // Without frames, only a broken response fails the client.
+                    true => (text.into(), Some(Err(error))),
+                    false => (frame(SYSTEM_ERROR, text).into(), None),
+                }
+            }
+        };
+        futures_util::stream::iter(std::iter::once(Ok(bytes)).chain(failure))
     });
     reply::bytes(content_type(tty, version), Box::pin(frames))
-}
-
-/// A frame of stream 3, which clients report as an error of the daemon.
-fn system_error(text: &str) -> bytes::Bytes {
-    let mut frame = vec![3, 0, 0, 0];
-    frame.extend_from_slice(&(text.len() as u32).to_be_bytes());
-    frame.extend_from_slice(text.as_bytes());
-    frame.into()
 }
 
 async fn logs(

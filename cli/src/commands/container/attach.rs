@@ -7,9 +7,7 @@ use crate::parse::*;
 use crate::terminal::{Raw, join};
 use anyhow::{Result, bail};
 use clap::ArgMatches;
-use http::Method;
 use serde_json::Value as Json;
-use shoal_api_client::Body;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -30,7 +28,7 @@ pub fn leaf() -> Leaf {
 }
 
 async fn attach(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let id = required(m, "name")?;
+    let id = &object(m, "name")?;
     let info: Json = s.client.get(&format!("/containers/{id}/json")).await?;
     if info["State"]["Running"] != true {
         bail!("cannot attach to a stopped container, start it first");
@@ -39,7 +37,9 @@ async fn attach(s: &Session, m: &ArgMatches) -> Result<u8> {
         info["Config"]["Tty"] == true,
         info["Config"]["OpenStdin"] == true && !on(m, "no-stdin"),
     );
-    let keys = text(m, "detach-keys").unwrap_or_default();
+    let keys = &crate::settings::detach_keys(text(m, "detach-keys"));
+    // A wait that began later would not notice a restart of the daemon.
+    let end = super::run::begin_wait(&s.client, id, "").await?;
     let stream = super::run::open_streams(&s.client, id, Streams::outputs_and(stdin), keys).await?;
     if on(m, "sig-proxy") {
         tokio::spawn(super::run::forward_signals(s.client.clone(), id.to_owned()));
@@ -54,13 +54,14 @@ async fn attach(s: &Session, m: &ArgMatches) -> Result<u8> {
     let result = join(stream, stdin, tty).await;
     drop(raw);
     result?;
-    let info: Json = s.client.get(&format!("/containers/{id}/json")).await?;
-    if info["State"]["Running"] == true {
+    // The detach keys and the end of the input leave the container running.
+    if stdin
+        && let Ok(now) = s.client.get::<Json>(&format!("/containers/{id}/json")).await
+        && now["State"]["Running"] == true
+        && now["State"]["Restarting"] != true
+        && now["State"]["StartedAt"] == info["State"]["StartedAt"]
+    {
         return Ok(0);
     }
-    let end: Json = s
-        .client
-        .json(Method::POST, &format!("/containers/{id}/wait"), Body::Empty)
-        .await?;
-    Ok(u8::try_from(end["StatusCode"].as_i64().unwrap_or(1) & 0xff).unwrap_or(1))
+    super::run::exit_status(end).await
 }

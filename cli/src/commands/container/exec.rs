@@ -4,8 +4,8 @@ use crate::commands::shared_args;
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
-use crate::terminal::{Raw, is_terminal, join, size};
-use anyhow::{Result, bail};
+use crate::terminal::{INCOMPLETE, Raw, is_terminal, join, size};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Arg, ArgMatches};
 use serde_json::{Value as Json, json};
 use shoal_api_client::Body;
@@ -16,30 +16,28 @@ pub fn leaf() -> Leaf {
         also: &[&["exec"]],
         about: "Start another process in a running container",
         args: |c| {
-            c.arg(
-                switch(
-                    "detach",
-                    "Run the command in the background, without showing its output",
+            let command = Arg::new("command")
+                .value_name("COMMAND")
+                .num_args(1..)
+                .required(true)
+                .trailing_var_arg(true)
+                .allow_hyphen_values(true);
+            container_and_words(c, command)
+                .arg(
+                    switch(
+                        "detach",
+                        "Run the command in the background, without showing its output",
+                    )
+                    .short('d'),
                 )
-                .short('d'),
-            )
-            .arg(shared_args::detach_keys())
-            .arg(shared_args::env())
-            .arg(many("env-file", "File with one NAME=VALUE per line"))
-            .arg(switch("interactive", "Keep the process's standard input open").short('i'))
-            .arg(switch("privileged", "Grant the command all capabilities"))
-            .arg(switch("tty", "Give the process a terminal").short('t'))
-            .arg(one("user", "string", "Run as USER[:GROUP], by name or number").short('u'))
-            .arg(one("workdir", "string", "Directory in which the process starts").short('w'))
-            .arg(positional("name", "CONTAINER"))
-            .arg(
-                Arg::new("command")
-                    .value_name("COMMAND")
-                    .num_args(1..)
-                    .required(true)
-                    .trailing_var_arg(true)
-                    .allow_hyphen_values(true),
-            )
+                .arg(shared_args::detach_keys())
+                .arg(shared_args::env())
+                .arg(many("env-file", "File with one NAME=VALUE per line"))
+                .arg(switch("interactive", "Keep the process's standard input open").short('i'))
+                .arg(switch("privileged", "Grant the command all capabilities"))
+                .arg(switch("tty", "Give the process a terminal").short('t'))
+                .arg(one("user", "string", "Run as USER[:GROUP], by name or number").short('u'))
+                .arg(one("workdir", "string", "Directory in which the process starts").short('w'))
         },
         run: |s, m| Box::pin(exec(s, m)),
     }
@@ -53,10 +51,10 @@ async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
     let env = super::options::env_of(m)?;
     let body = json!({
         "AttachStdin": stdin && !detach, "AttachStdout": !detach, "AttachStderr": !detach, "Tty": tty, "Detach": detach,
-        "Privileged": on(m, "privileged"), "Env": env, "DetachKeys": text(m, "detach-keys"), "Cmd": list(m, "command"),
+        "Privileged": on(m, "privileged"), "Env": env, "DetachKeys": crate::settings::detach_keys(text(m, "detach-keys")), "Cmd": words_after_container(m),
         "User": text(m, "user").unwrap_or_default(), "WorkingDir": text(m, "workdir").unwrap_or_default(),
     });
-    let path = format!("/containers/{}/exec", required(m, "name")?);
+    let path = format!("/containers/{}/exec", object(m, "name")?);
     let created: Json = s.client.submit(&path, &body).await?;
     let id = created["Id"].text();
     let mut start = json!({"Detach": detach, "Tty": tty});
@@ -67,9 +65,9 @@ async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
     if let (true, Some((rows, columns))) = (tty, size()) {
         start["ConsoleSize"] = json!([rows, columns]);
     }
-    let (_, stream) = s
+    let stream = s
         .client
-        .hijack(&format!("/exec/{id}/start"), Body::json(&start)?)
+        .attach(&format!("/exec/{id}/start"), Body::json(&start)?)
         .await?;
     let raw = if tty && stdin { Raw::enter() } else { None };
     if tty {
@@ -78,6 +76,12 @@ async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
     let result = join(stream, stdin, tty).await;
     drop(raw);
     result?;
-    let info: Json = s.client.get(&format!("/exec/{id}/json")).await?;
+    let info: Json = s
+        .client
+        .get(&format!("/exec/{id}/json"))
+        .await
+        .context("could not get the command's exit status")?;
+    // Only the detach keys end the stream of a running process.
+    ensure!(info["Running"] != true || (tty && stdin), INCOMPLETE);
     Ok(u8::try_from(info["ExitCode"].as_i64().unwrap_or(0) & 0xff).unwrap_or(1))
 }

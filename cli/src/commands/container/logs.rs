@@ -4,6 +4,7 @@ use crate::commands::shared_args;
 use crate::format::duration_of;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use crate::terminal::{demultiplex, passthrough};
 use anyhow::{Result, ensure};
 use clap::{ArgMatches, Command};
@@ -29,7 +30,7 @@ pub fn leaf() -> Leaf {
         args: |c| args(name(c, "CONTAINER")),
         run: |s, m| {
             Box::pin(async move {
-                let id = required(m, "name")?;
+                let id = object(m, "name")?;
                 let info: Json = s.client.get(&format!("/containers/{id}/json")).await?;
                 show(
                     s,
@@ -93,7 +94,7 @@ pub async fn print(s: &Session, path: &str, tty: bool) -> Result<u8> {
     if tty {
         passthrough(reader).await?;
     } else {
-        demultiplex(reader).await?;
+        demultiplex(reader, false).await?;
     }
     Ok(0)
 }
@@ -130,6 +131,17 @@ pub async fn lines(
     Ok(lines.boxed_local())
 }
 
+/// The local zone's offset at a time on its clock, such as `+09:00`.
+fn local_offset(time: &str) -> Option<String> {
+    let time: chrono::NaiveDateTime = time.parse().ok()?;
+    // The hour that summer time skips has no offset.
+    let local = time
+        .and_local_timezone(chrono::Local)
+        .earliest()
+        .unwrap_or_else(chrono::Local::now);
+    Some(local.offset().to_string())
+}
+
 /// `42m` is so long ago; a date is itself, in seconds since the epoch; a number is taken as it is.
 pub fn moment(value: Option<&str>) -> String {
     let Some(value) = value else { return String::new() };
@@ -145,8 +157,16 @@ pub fn moment(value: Option<&str>) -> String {
     let (date, rest) = value.split_at_checked("2026-01-31".len()).unwrap_or_default();
     let (time, zone) = rest
         .find(['Z', '+', '-'])
-        .map_or((rest, "Z"), |at| rest.split_at(at));
+        .map_or((rest, ""), |at| rest.split_at(at));
     let zeros = "T00:00:00".get(time.len()..).unwrap_or_default();
+    let local = if zone.is_empty() && is_docker() {
+        local_offset(&format!("{date}{time}{zeros}"))
+    } else {
+        None
+    };
+    let zone = local
+        .as_deref()
+        .unwrap_or(if zone.is_empty() { "Z" } else { zone });
     match OffsetDateTime::parse(&format!("{date}{time}{zeros}{zone}"), &Rfc3339) {
         Ok(at) => format!("{}.{:09}", at.unix_timestamp(), at.nanosecond()),
         // The daemon refuses what is no time.

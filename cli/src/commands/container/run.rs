@@ -1,6 +1,7 @@
 //! `run`, `create` and `start`.
 
 use super::api_socket;
+use super::id_file::IdFile;
 use super::options::{self, Streams};
 use crate::commands::image::args::{auth, with_tag};
 use crate::commands::progress;
@@ -10,15 +11,18 @@ use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use crate::settings;
+use crate::stand_in::is_docker;
 use crate::terminal::{Raw, is_terminal, join, size};
 use anyhow::{Result, bail};
 use clap::{ArgMatches, Command};
 use futures_util::StreamExt;
 use http::{HeaderMap, Method};
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, Client, Duplex, query};
+use shoal_api_client::{Attachment, Body, ByteStream, Client, query};
 use shoal_cli_platform::Signals;
 use shoal_cli_platform::terminal::Resizes;
+
+const REMOVAL_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 pub fn create() -> Leaf {
     Leaf {
@@ -28,7 +32,7 @@ pub fn create() -> Leaf {
         args: |c| image_and_command(options::args(c)),
         run: |s, m| {
             Box::pin(async move {
-                println!("{}", make(s, m, true).await?);
+                println!("{}", make(s, m, true, if is_docker() { 1 } else { 125 }).await?);
                 Ok(0)
             })
         },
@@ -80,6 +84,7 @@ pub fn start() -> Leaf {
                     let [id] = &ids[..] else {
                         bail!("you cannot start and attach multiple containers at once")
                     };
+                    let id = &segment(id)?;
                     let info: Json = s.client.get(&format!("/containers/{id}/json")).await?;
                     let tty = info["Config"]["Tty"] == true;
                     let session = Foreground {
@@ -87,11 +92,17 @@ pub fn start() -> Leaf {
                         streams: Streams::outputs_and(on(m, "interactive")),
                         checkpoint: &checkpoint,
                         tty,
-                        removed: false,
+                        removed: info["HostConfig"]["AutoRemove"] == true,
                         sig_proxy: true,
-                        detach_keys: text(m, "detach-keys").unwrap_or_default(),
+                        detach_keys: &settings::detach_keys(text(m, "detach-keys")),
                     };
-                    return attached(&s.client, session).await;
+                    // Only `run` has statuses of its own in Docker's CLI.
+                    return attached(&s.client, session).await.map_err(|error| {
+                        match is_docker() && error.is::<Exit>() {
+                            true => Exit(1, error.to_string()).into(),
+                            false => error,
+                        }
+                    });
                 }
                 each_path(s, m, Method::POST, |id| {
                     query(&format!("/containers/{id}/start"), &checkpoint)
@@ -102,8 +113,8 @@ pub fn start() -> Leaf {
     }
 }
 
-/// Creates, pulling the image where the policy says so. Answers the id.
-async fn make(s: &Session, m: &ArgMatches, attach: bool) -> Result<String> {
+/// Creates, pulling the image where the policy says so. Returns the ID. `failure` is the exit status if valid flags fail.
+async fn make(s: &Session, m: &ArgMatches, attach: bool, failure: u8) -> Result<String> {
     let client = &s.client;
     let image = required(m, "image")?;
     let pull = text(m, "pull").unwrap_or("missing");
@@ -114,8 +125,15 @@ async fn make(s: &Session, m: &ArgMatches, attach: bool) -> Result<String> {
         )
         .into());
     }
-    let refused = |e: anyhow::Error| anyhow::Error::from(Exit(125, format!("shoal: {}", error_message(&e))));
-    let mut body = options::request(m, attach).map_err(refused)?;
+    let exit = |status: u8, e: anyhow::Error| {
+        anyhow::Error::from(Exit(status, format!("shoal: {}", error_message(&e))))
+    };
+    let refused = |e: anyhow::Error| exit(failure, e);
+    let mut body = options::request(m, attach).map_err(|e| exit(125, e))?;
+    let id_file = text(m, "cidfile")
+        .map(IdFile::create)
+        .transpose()
+        .map_err(refused)?;
     settings::add_proxies(&mut body, &client.target().to_string());
     let logins = on(m, "use-api-socket")
         .then(|| api_socket::add(client, &mut body))
@@ -139,7 +157,9 @@ async fn make(s: &Session, m: &ArgMatches, attach: bool) -> Result<String> {
     let first: shoal_api_client::Result<Json> = client.submit(&path, &body).await;
     let created = match first {
         Err(e) if e.status() == Some(404) && pull == "missing" => {
-            eprintln!("Unable to find image '{}' locally", with_tag(image));
+            if !on(m, "quiet") {
+                eprintln!("Unable to find image '{}' locally", with_tag(image));
+            }
             fetch(client, image, platform, on(m, "quiet"))
                 .await
                 .map_err(refused)?;
@@ -149,8 +169,8 @@ async fn make(s: &Session, m: &ArgMatches, attach: bool) -> Result<String> {
     };
     print_warnings(&created, "WARNING: ");
     let id = created["Id"].text().to_owned();
-    if let Some(file) = text(m, "cidfile") {
-        std::fs::write(file, &id)?;
+    if let Some(file) = id_file {
+        file.write(&id).map_err(refused)?;
     }
     if let Some(config) = logins {
         api_socket::copy_config(client, &id, config)
@@ -165,23 +185,30 @@ async fn fetch(client: &Client, image: &str, platform: &str, quiet: bool) -> Res
         "/images/create",
         &[("fromImage", &with_tag(image)), ("platform", platform)],
     );
-    progress::follow(client, &path, Body::Empty, auth(image), quiet).await
+    let lines = client
+        .lines(Method::POST, &path, Body::Empty, auth(image))
+        .await?;
+    // Standard output belongs to the container.
+    progress::show_on(std::io::stderr(), lines, quiet).await.map(drop)
 }
 
 async fn foreground(s: &Session, m: &ArgMatches) -> Result<u8> {
     let detach = on(m, "detach");
-    let id = make(s, m, !detach).await?;
-    if detach {
-        s.client
-            .post(&format!("/containers/{id}/start"))
-            .await
-            .map_err(|e| Exit(start_code(&e.to_string()), format!("shoal: {e}")))?;
-        println!("{id}");
-        return Ok(0);
-    }
     let (stdin, tty) = (on(m, "interactive"), on(m, "tty"));
-    if tty && stdin && !is_terminal() {
+    if tty && stdin && !detach && !is_terminal() {
         bail!("the input device is not a TTY");
+    }
+    if detach && given(m, "attach") && is_docker() {
+        bail!("conflicting options: cannot specify both --attach and --detach");
+    }
+    let id = make(s, m, !detach, 125).await?;
+    if detach {
+        let started = s.client.post(&format!("/containers/{id}/start")).await;
+        if started.is_ok() || is_docker() {
+            println!("{id}");
+        }
+        started.map_err(|e| Exit(start_code(&e.to_string()), format!("shoal: {e}")))?;
+        return Ok(0);
     }
     let streams = Streams {
         stdin,
@@ -197,7 +224,7 @@ async fn foreground(s: &Session, m: &ArgMatches) -> Result<u8> {
         tty,
         removed: on(m, "rm"),
         sig_proxy: on(m, "sig-proxy"),
-        detach_keys: text(m, "detach-keys").unwrap_or_default(),
+        detach_keys: &settings::detach_keys(text(m, "detach-keys")),
     };
     attached(&s.client, session).await
 }
@@ -230,33 +257,46 @@ async fn attached(client: &Client, session: Foreground<'_>) -> Result<u8> {
     let stdin = streams.stdin;
     let stream = open_streams(client, id, streams, detach_keys).await?;
     let condition = if removed { "removed" } else { "next-exit" };
-    let wait = query(&format!("/containers/{id}/wait"), &[("condition", condition)]);
-    let (_, mut end) = client
-        .stream(Method::POST, &wait, Body::Empty, HeaderMap::new())
-        .await?;
+    let end = begin_wait(client, id, condition).await?;
     let started = client
         .post(&query(&format!("/containers/{id}/start"), checkpoint))
         .await;
     if let Err(e) = started {
+        if removed {
+            // The script's next command may use the name again.
+            let _ = tokio::time::timeout(REMOVAL_TIMEOUT, exit_status(end)).await;
+        }
         let text = e.to_string();
         return Err(Exit(start_code(&text), format!("shoal: {text}")).into());
     }
     let raw = if tty { Raw::enter() } else { None };
     let signals = sig_proxy.then(|| tokio::spawn(forward_signals(client.clone(), id.to_owned())));
     let resizes = tty.then(|| tokio::spawn(follow_size(client.clone(), format!("/containers/{id}"))));
-    let result = join(stream, stdin, tty).await;
-    let mut body = Vec::new();
-    let left = tty && stdin && runs_on(client, id).await;
-    while !left && let Some(chunk) = end.next().await {
-        body.extend_from_slice(&chunk?);
-    }
+    let status = match join(stream, stdin, tty).await {
+        Ok(()) if tty && stdin && runs_on(client, id).await => Ok(0),
+        Ok(()) => exit_status(end).await,
+        Err(error) => Err(error),
+    };
     for task in [signals, resizes].into_iter().flatten() {
         task.abort();
     }
     drop(raw);
-    result?;
-    if left {
-        return Ok(0);
+    status
+}
+
+/// Returns once the daemon has registered the wait.
+pub(super) async fn begin_wait(client: &Client, id: &str, condition: &str) -> Result<ByteStream> {
+    let path = query(&format!("/containers/{id}/wait"), &[("condition", condition)]);
+    Ok(client
+        .stream(Method::POST, &path, Body::Empty, HeaderMap::new())
+        .await?
+        .1)
+}
+
+pub(super) async fn exit_status(mut wait: ByteStream) -> Result<u8> {
+    let mut body = Vec::new();
+    while let Some(chunk) = wait.next().await {
+        body.extend_from_slice(&chunk?);
     }
     let answer: Json = serde_json::from_slice(&body)?;
     if let Some(message) = answer["Error"]["Message"].as_str().filter(|e| !e.is_empty()) {
@@ -291,7 +331,7 @@ pub(super) async fn open_streams(
     id: &str,
     streams: Streams,
     keys: &str,
-) -> Result<Box<dyn Duplex>> {
+) -> Result<Attachment> {
     let [stdin, stdout, stderr] =
         [streams.stdin, streams.stdout, streams.stderr].map(|wanted| if wanted { "1" } else { "" });
     let path = query(
@@ -303,7 +343,7 @@ pub(super) async fn open_streams(
             ("detachKeys", keys),
         ],
     );
-    Ok(client.hijack(&path, Body::Empty).await?.1)
+    Ok(client.attach(&path, Body::Empty).await?)
 }
 
 /// Keeps the terminal of the container or exec at `path` the same size as ours.

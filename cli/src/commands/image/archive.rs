@@ -1,16 +1,18 @@
 //! `load`, `save` and `import`.
 
 use super::args::{platform_arg, platforms, with_query};
+use crate::commands::output_file;
 use crate::commands::progress;
 use crate::commands::shared_args;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::{Context, Result, bail};
 use clap::Arg;
 use futures_util::StreamExt;
 use http::HeaderMap;
 use shoal_api_client::{Body, ByteStream, query};
-use shoal_cli_platform::file::{Access, create_new};
+use shoal_cli_platform::file::Access;
 use std::io::IsTerminal;
 use tokio::io::AsyncWriteExt;
 
@@ -27,7 +29,11 @@ pub fn load() -> Leaf {
         run: |s, m| {
             Box::pin(async move {
                 let body = source(text(m, "input").unwrap_or("-")).await?;
-                let quiet = flag(m, "quiet");
+                let quiet = if is_docker() && !std::io::stdout().is_terminal() {
+                    "1"
+                } else {
+                    flag(m, "quiet")
+                };
                 let path = with_query(
                     &query("/images/load", &[("quiet", quiet)]),
                     &platforms(m, "platform")?,
@@ -90,7 +96,7 @@ pub fn import() -> Leaf {
                         ("fromSrc", if url { from } else { "-" }),
                         ("repo", reference),
                         ("message", text(m, "message").unwrap_or_default()),
-                        ("platform", text(m, "platform").unwrap_or_default()),
+                        ("platform", &crate::settings::platform(text(m, "platform"))),
                     ],
                 );
                 for change in list(m, "change") {
@@ -114,37 +120,13 @@ pub async fn download(s: &Session, path: &str, output: Option<&str>, access: Acc
 
 pub async fn file_or_stdout(file: Option<&str>, access: Access, mut bytes: ByteStream) -> Result<()> {
     if let Some(file) = file {
-        return whole_file(file, access, bytes).await;
+        return output_file::save(file, access, bytes).await;
     }
     let mut out = tokio::io::stdout();
     while let Some(chunk) = bytes.next().await {
         out.write_all(&chunk?).await?;
     }
     Ok(out.flush().await?)
-}
-
-/// Writes a stream to a file, whole or not at all: an interrupted one leaves no half file under the name.
-async fn whole_file(file: &str, access: Access, mut tar: ByteStream) -> Result<()> {
-    let part = format!("{file}.part");
-    let result: Result<()> = async {
-        // An interrupted command may have left one with other permissions.
-        let _ = std::fs::remove_file(&part);
-        let mut out = create_new(part.as_ref(), access)
-            .map(tokio::fs::File::from_std)
-            .with_context(|| format!("could not create {part}"))?;
-        while let Some(chunk) = tar.next().await {
-            out.write_all(&chunk?).await?;
-        }
-        out.sync_all().await?;
-        tokio::fs::rename(&part, file)
-            .await
-            .with_context(|| format!("could not write {file}"))
-    }
-    .await;
-    if result.is_err() {
-        let _ = tokio::fs::remove_file(&part).await;
-    }
-    result
 }
 
 /// A file, or standard input for `-`.

@@ -115,7 +115,7 @@ async fn explained(s: &Session, path: &str, volume: &str, error: anyhow::Error) 
             format!("a container was started during the backup ({message}); {HINT}")
         }
         Ok(Ok(_)) => format!(
-            "a container was started with it meanwhile, or its node could not read it ({}); the node's log has the cause",
+            "a container was started with it meanwhile, a daemon restarted, or its node could not read it ({}); the node's log has the cause",
             error_message(&error)
         ),
         _ => error_message(&error),

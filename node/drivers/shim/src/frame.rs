@@ -10,6 +10,12 @@ pub const LENGTH_MAX: usize = 32 << 20;
 
 /// Docker's stream number for standard error.
 pub const STDERR: u8 = 2;
+/// Docker's stream number for an error of the daemon.
+pub const SYSTEM_ERROR: u8 = 3;
+
+/// The last bytes for a client that is cut off: in a frame of [`SYSTEM_ERROR`], or bare for a terminal.
+pub const STALLED: &[u8] =
+    b"the output is incomplete: this client read nothing for five minutes, and was detached to unblock the container\r\n";
 
 /// A frame that cannot be read or written.
 #[derive(Debug, thiserror::Error)]

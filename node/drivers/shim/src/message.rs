@@ -48,12 +48,16 @@ pub enum Target {
 /// by Docker's 8-byte header. Writing is stdin, `shutdown(Write)` closes it.
 ///
 /// A reader that is slow holds the container's output back (as with Docker: nothing is dropped and nothing grows);
-/// one that is gone, or that took nothing at all for five minutes, is cut off and stalls nobody.
+/// one that is gone, or that took nothing at all for five minutes, is cut off and stalls nobody: see [`crate::frame::STALLED`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attach {
     pub stdin: bool,
     pub stdout: bool,
     pub stderr: bool,
+    /// Only `shutdown(Write)` and then `Shim::confirm_input_end` end the input. A mere close has cut it: the process
+    /// gets no end of file, and is killed if it has received a part. Shims before 0.5.0 ignore this.
+    #[serde(default)]
+    pub guard_input: bool,
 }
 
 impl Attach {

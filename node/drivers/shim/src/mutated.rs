@@ -15,6 +15,7 @@ fn frames() {
             stdin: true,
             stdout: true,
             stderr: false,
+            guard_input: false,
         },
         unconfined: false,
     };

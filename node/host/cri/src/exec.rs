@@ -117,6 +117,7 @@ impl shoal_api_streaming::Runtime for Runtime {
             stdin: streams.stdin.is_some() && config.open_stdin,
             stdout: true,
             stderr: true,
+            guard_input: false,
         };
         let stream = shim
             .attach(wanted)
@@ -224,7 +225,7 @@ impl<R: AsyncRead + Unpin> Output<R> {
     async fn next(&mut self) -> Option<(bool, Bytes)> {
         while self.frame_left == 0 {
             let [stream, _, _, _, length @ ..] = self.reader.read_u64().await.ok()?.to_be_bytes();
-            (self.is_stderr, self.frame_left) = (stream == 2, u32::from_be_bytes(length) as usize);
+            (self.is_stderr, self.frame_left) = (stream >= 2, u32::from_be_bytes(length) as usize);
         }
         let wanted = self.frame_left.min(CHUNK_BYTES);
         let mut bytes = BytesMut::with_capacity(wanted);

@@ -246,6 +246,7 @@ impl Runner {
             stdin: false,
             stdout: true,
             stderr: true,
+            guard_input: false,
         };
         let frames = shim.attach(streams).await.map_err(Error::internal)?;
         let output = tokio::spawn(output::log(self.record.name.clone(), frames));

@@ -160,13 +160,14 @@ pub fn thread<T: Send + 'static>(
 }
 
 /// Streams what a thread writes, and then its error.
-pub(super) fn produce(
+pub fn produce(
     cancel: CancellationToken,
     write: impl FnOnce(PipeWriter) -> Result<(), Error> + Send + 'static,
 ) -> Result<BoxStream<Result<Bytes, Error>>, Error> {
     let (writer, tar) = writer(cancel);
-    let written =
-        thread(move || write(writer).inspect_err(|error| tracing::warn!(%error, "could not send a volume")))?;
+    let written = thread(move || {
+        write(writer).inspect_err(|error| tracing::warn!(%error, "could not send an archive"))
+    })?;
     Ok(Box::pin(tar.chain(futures_util::stream::once(async {
         written.await.map(|()| Bytes::new())
     }))))

@@ -22,11 +22,13 @@ pub const OUTPUT: Attach = Attach {
     stdin: false,
     stdout: true,
     stderr: true,
+    guard_input: false,
 };
 pub const ALL: Attach = Attach {
     stdin: true,
     stdout: true,
     stderr: true,
+    guard_input: false,
 };
 
 pub struct World {

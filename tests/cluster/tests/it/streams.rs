@@ -1,10 +1,10 @@
-//! Streams between nodes continue when a connection on their way ends, and fail when they cannot.
+//! Streams between nodes continue when a connection on their way ends. `cut_streams` has those that cannot.
 
 use crate::across_nodes::{LIMIT, has, name, ok, sh, words};
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, binary, eventually};
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -61,53 +61,6 @@ fn both(host: &Host, args: &[&str]) -> [Client; 2] {
 
 fn script<'a>(line: &'a str, script: &'a str) -> Vec<&'a str> {
     [words(line), vec!["sh", "-c", script]].concat()
-}
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_stream_that_is_cut_never_ends_with_status_0() {
-    let mut c = Cluster::form(1, 1);
-    let (near, far) = (&c.hosts[0], &c.hosts[1]);
-    let node = name(far);
-    let talk = "while echo ready; do sleep 0.5; done";
-    sh(far, &format!("run -d --name box {IMAGE}"), talk);
-    let mut clients = Vec::new();
-    for line in [
-        format!("exec {node}/box"),
-        format!("exec -t {node}/box"),
-        format!("run --name {node}/ {IMAGE}"),
-    ] {
-        clients.extend(both(near, &script(&line, talk)));
-    }
-    for line in [
-        format!("logs -f {node}/box"),
-        format!("attach --no-stdin {node}/box"),
-    ] {
-        clients.extend(both(near, &words(&line)));
-    }
-    // Too large for the buffers on its way, and not read to its end.
-    sh(far, "exec box", "head -c 40000000 /dev/zero > /large");
-    let downloads = [format!("export {node}/box"), format!("cp {node}/box:/large -")].map(|line| {
-        let mut child = near
-            .docker_command(&words(&line))
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        child.stdout.as_mut().unwrap().read_exact(&mut [0; 512]).unwrap();
-        child
-    });
-
-    c.hosts[1].kill();
-    for client in &mut clients {
-        assert_ne!(client.status(), Some(0), "{}", client.description);
-        if client.description.contains("\"exec\"") {
-            has(&client.output(), &format!("lost the connection to node {node}"));
-        }
-    }
-    for download in downloads {
-        assert!(!download.wait_with_output().unwrap().status.success());
-    }
-    c.hosts[1].start();
 }
 
 /// Sends numbered lines through `cat` on another node for as long as `disturb` takes.

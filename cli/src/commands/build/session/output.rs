@@ -2,10 +2,12 @@
 
 use super::call::Call;
 use crate::commands::container::cp::{extract::extract, rename::Destination};
+use crate::commands::output_file::OutputFile;
 use anyhow::Result;
 use bytes::{Buf, Bytes};
 use shoal_api_buildkit::filesync::BytesMessage;
-use std::fs::{self, File};
+use shoal_cli_platform::file::Access;
+use std::fs;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
@@ -28,7 +30,11 @@ impl Sink {
             Sink::Stdout => Box::new(io::stdout()),
             Sink::File(path) => {
                 Path::new(path).parent().map_or(Ok(()), fs::create_dir_all)?;
-                Box::new(File::create(path)?)
+                // A link's target receives the archive, as with buildx.
+                let path = fs::canonicalize(path).unwrap_or_else(|_| path.into());
+                let mut file = OutputFile::create(&path, Access::Default)?;
+                io::copy(archive, file.writer())?;
+                return Ok(file.commit()?);
             }
             Sink::Directory(path) => {
                 fs::create_dir_all(path)?;

@@ -7,6 +7,7 @@ use shoal_cli_platform::file::{self, Access, Special};
 use shoal_cli_platform::path::{canonical, is_valid_name};
 use std::collections::HashMap;
 use std::fs;
+use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use tar::{Archive, Entry, EntryType};
@@ -118,6 +119,10 @@ fn one(
     destination: &Destination,
 ) -> Result<Option<(PathBuf, u32, i64)>> {
     let kind = entry.header().entry_type();
+    let is_file = matches!(
+        kind,
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse
+    );
     let mode = entry.header().mode()? & 0o7777;
     let mtime = i64::try_from(entry.header().mtime()?).unwrap_or(0);
     match fs::symlink_metadata(path) {
@@ -136,25 +141,15 @@ fn one(
                 path.display().to_string()
             )
         }
-        Ok(_) => fs::remove_file(path)?,
-        Err(_) => {}
+        Ok(_) if !is_file => fs::remove_file(path)?,
+        _ => {}
     }
     match kind {
         EntryType::Directory => {
             fs::create_dir(path)?;
             return Ok(Some((path.to_owned(), mode, mtime)));
         }
-        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-            // Windows sets no mode afterwards, so there the folder decides.
-            let access = if cfg!(windows) {
-                Access::Default
-            } else {
-                Access::Private
-            };
-            let mut created = file::create_new(path, access)?;
-            io::copy(entry, &mut created)?;
-            file::set_file_mode(&created, mode)?;
-        }
+        _ if is_file => write_file(entry, path, mode)?,
         EntryType::Symlink => {
             let target = entry.link_name_bytes().unwrap_or_default();
             file::symlink(&String::from_utf8_lossy(&target), path)?;
@@ -196,6 +191,28 @@ fn one(
     Ok(None)
 }
 
+/// Gives the file its name only when it is complete. Unlike a `Draft` it is not synced, since there may be many.
+fn write_file(entry: &mut Entry<'_, impl Read>, path: &Path, mode: u32) -> Result<()> {
+    // Windows sets no mode afterwards, so there the folder decides.
+    let access = if cfg!(windows) {
+        Access::Default
+    } else {
+        Access::Private
+    };
+    let part = path.with_file_name(format!(".shoal-{:016x}.tmp", RandomState::new().hash_one(path)));
+    let created = file::create_new(&part, access)?;
+    let mut write = |mut created: fs::File| {
+        ensure!(
+            io::copy(entry, &mut created)? == entry.size(),
+            "the archive ends inside this file"
+        );
+        file::set_file_mode(&created, mode)?;
+        drop(created);
+        Ok(fs::rename(&part, path)?)
+    };
+    write(created).inspect_err(|_| drop(fs::remove_file(&part)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -219,6 +236,27 @@ mod tests {
             tar.append(&header, data).unwrap();
         }
         tar.into_inner().unwrap()
+    }
+
+    #[test]
+    fn a_cut_archive_keeps_the_previous_file() {
+        let top = tempfile::tempdir().unwrap();
+        fs::write(top.path().join("f"), "good").unwrap();
+        let destination = Destination {
+            directory: top.path().display().to_string(),
+            rename: None,
+        };
+        for name in ["f", "new"] {
+            assert!(
+                extract(
+                    &archive(&[(name, EntryType::Regular, "longer")])[..515],
+                    &destination
+                )
+                .is_err()
+            );
+        }
+        assert_eq!(fs::read_to_string(top.path().join("f")).unwrap(), "good");
+        assert_eq!(fs::read_dir(top.path()).unwrap().count(), 1);
     }
 
     #[test]

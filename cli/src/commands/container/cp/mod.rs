@@ -124,9 +124,11 @@ async fn from(s: &Session, m: &ArgMatches, container: &str, path: &str, target: 
     }
     let (reader, mut writer) = std::io::pipe()?;
     let work = tokio::task::spawn_blocking(move || extract::extract(reader, &destination));
-    let mut size = 0;
+    let (mut size, mut received) = (0, Ok(()));
     while let Some(chunk) = tar.next().await {
-        let chunk = chunk?;
+        let Ok(chunk) = chunk.map_err(|error| received = Err(error)) else {
+            break;
+        };
         size += chunk.len() as u64;
         // Blocking is harmless: the reader has its own thread, and this one has no other work.
         if writer.write_all(&chunk).is_err() {
@@ -135,7 +137,10 @@ async fn from(s: &Session, m: &ArgMatches, container: &str, path: &str, target: 
         }
     }
     drop(writer);
-    work.await??;
+    // Also after a failure, so that the incomplete file is removed.
+    let extracted = work.await?;
+    received.with_context(|| format!("the copy to {target} is incomplete"))?;
+    extracted?;
     say(m, size, &target);
     Ok(())
 }

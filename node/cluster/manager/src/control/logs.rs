@@ -5,7 +5,7 @@ use super::service::find_service;
 use super::task::find_task;
 use crate::engines::task_logs;
 use async_trait::async_trait;
-use shoal_api_backend::{BoxStream, Bytes, Error, LogStream, Logs, Result, TaskLogs};
+use shoal_api_backend::{BoxStream, Bytes, Error, LogStream, Logs, Result, TaskLogs, log_details};
 use shoal_api_types::Timestamp;
 use shoal_api_wire::dispatcher::LogOptions;
 use shoal_api_wire::logs::{Batch, Line};
@@ -81,7 +81,14 @@ impl Control {
         let growing = (only.is_none() && state.managers_support(FeatureLevel::V1)).then(|| service.clone());
         let direct = task_logs::read(self.manager.clone(), direct, growing, options.clone());
         let lines = ReceiverStream::new(direct).merge(ReceiverStream::new(brokered));
+        let container = state
+            .service(service)
+            .and_then(|service| service.spec.task_template.container_spec.as_ref());
+        let labels = container.iter().flat_map(|container| container.labels.iter());
         let render = Render {
+            only_labels: options
+                .hide_env
+                .then(|| labels.map(log_details::encode).collect()),
             service: service.clone(),
             timestamps: options.timestamps,
             details: options.details,
@@ -89,7 +96,7 @@ impl Control {
             tty,
         };
         // Clients stop reading at the first error: it comes when all that can be had was sent.
-        let state = (lines, render, BTreeSet::new());
+        let state = (lines, render, BTreeSet::<String>::new());
         let frames = futures_util::stream::unfold(Some(state), |state| async move {
             let (mut lines, render, mut errors) = state?;
             match lines.next().await {
@@ -100,7 +107,7 @@ impl Control {
                 }
                 Some(Err(status)) => Some((Err(Error::system(status.message().to_owned())), None)),
                 None if errors.is_empty() => None,
-                None => Some((Ok(render.errors(&Vec::from_iter(errors))), None)),
+                None => Some((Err(Error::system(Vec::from_iter(errors).join("; "))), None)),
             }
         });
         let frames: BoxStream<Result<Bytes>> = Box::pin(frames);
@@ -116,6 +123,8 @@ struct Render {
     service: ServiceId,
     timestamps: bool,
     details: bool,
+    /// Set if the values of other details are hidden.
+    only_labels: Option<Vec<String>>,
     until: Option<Timestamp>,
     tty: bool,
 }
@@ -126,14 +135,6 @@ impl Render {
         for line in &batch.lines {
             self.line(line, &mut out);
         }
-        out.into()
-    }
-
-    /// What is missing, where a reader sees it. Clients say themselves that it is an error of the daemon.
-    fn errors(&self, errors: &[String]) -> Bytes {
-        let text = format!("Error grabbing logs: {}\n", errors.join("; "));
-        let mut out = Vec::new();
-        frame(3, text.as_bytes(), self.tty, &mut out);
         out.into()
     }
 
@@ -156,7 +157,11 @@ impl Render {
                 line.node_id, line.task_id
             );
             if !line.details.is_empty() {
-                let _ = write!(text, ",{}", line.details);
+                text.push(',');
+                match &self.only_labels {
+                    Some(labels) => text += &log_details::hide_env(&line.details, labels),
+                    None => text += &line.details,
+                }
             }
             text.push(' ');
         }

@@ -62,6 +62,13 @@ impl ExecHandle {
         status.is_ok_and(|status| status.execs.iter().any(|(id, _)| *id == self.id))
     }
 
+    /// See [`Shim::confirm_input_end`].
+    pub async fn confirm_input_end(&self) {
+        if *self.end.borrow() == End::NotYet {
+            self.shim.confirm_input_end().await;
+        }
+    }
+
     pub async fn signal(&self, signal: i32) -> Result<(), Error> {
         self.shim
             .ask(Request::Signal {

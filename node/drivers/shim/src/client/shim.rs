@@ -95,6 +95,14 @@ impl Shim {
         !over() && self.status().await.is_ok() && !over()
     }
 
+    /// Returns once the shim has seen a stream's half-close, which it cannot recognize after the full close.
+    pub async fn confirm_input_end(&self) {
+        // Only the second reply proves that the shim has polled its sockets since this call.
+        if self.runs().await {
+            self.runs().await;
+        }
+    }
+
     /// Returns when the kernel has killed something in the container for memory (at once if it already has).
     pub async fn out_of_memory(&self) {
         let mut receiver = self.inner.connection.oom();

@@ -32,17 +32,11 @@ impl Containers {
             Ok((place, cleaned, found))
         })
         .await?;
-        let (writer, stream) = pipe::writer(place.ending());
-        let fail = writer.breaker();
-        // Detached: whoever reads the stream learns how it ends.
-        drop(pipe::thread(move || {
-            let done = driver::pack(place.root(), &cleaned, place.shift(), writer);
-            drop(place);
-            if let Err(e) = done {
-                fail(error(e, cleaned.as_str(), ""));
-            }
+        let stream = pipe::produce(place.ending(), move |writer| {
+            driver::pack(place.root(), &cleaned, place.shift(), writer)
+                .map_err(|e| error(e, cleaned.as_str(), ""))?;
             Ok(())
-        })?);
+        })?;
         self.events
             .publish("container", "archive-path", &record.id, attributes(&record));
         Ok((found, stream))

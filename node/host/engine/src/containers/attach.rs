@@ -4,7 +4,7 @@
 
 use super::{Containers, logs};
 use crate::error::{Result, conflict, internal, invalid};
-use crate::execs::{Detachable, Keys, ending_after};
+use crate::execs::{Detachable, Keys, confirming, ending_after, failing_if_stalled};
 use crate::state::{Line, Slot, View};
 use shoal_api_backend::{Attach, Attached, Duplex, Logs};
 use shoal_node_core_host::lifecycle::{Phase, State};
@@ -40,6 +40,7 @@ impl Containers {
             stdin: options.stdin && config.open_stdin,
             stdout: options.stdout,
             stderr: options.stderr,
+            guard_input: true,
         };
         let mut stream: Box<dyn Duplex> = if !options.stream {
             Box::new(tokio::io::join(tokio::io::empty(), tokio::io::sink()))
@@ -54,10 +55,11 @@ impl Containers {
                 None => handle.waiting().push(wanted)?,
             };
             let end = ended(connected.clone(), handle.watch(), view.state.clone());
-            let line = ending_after(Line(connected), end);
-            match config.tty && wanted.stdin {
-                false => Box::new(line),
-                true => {
+            let line = failing_if_stalled(ending_after(Line(connected.clone()), end));
+            match (wanted.stdin, config.tty) {
+                (false, _) => Box::new(line),
+                (true, false) => confirming(line, connected.confirm_input_end()),
+                (true, true) => {
                     let (events, handle) = (self.events.clone(), handle.clone());
                     let told = move || {
                         let attributes = crate::state::attributes(&handle.view().record);

@@ -15,16 +15,10 @@ impl Containers {
             .open(&self.registry.get(reference)?, Show::RootOnly)
             .await?;
         let record = place.record.clone();
-        let (writer, stream) = pipe::writer(place.ending());
-        let fail = writer.breaker();
-        drop(pipe::thread(move || {
-            let done = driver::export(place.root(), place.shift(), writer);
-            drop(place);
-            if let Err(e) = done {
-                fail(error(e, "/", ""));
-            }
+        let stream = pipe::produce(place.ending(), move |writer| {
+            driver::export(place.root(), place.shift(), writer).map_err(|e| error(e, "/", ""))?;
             Ok(())
-        })?);
+        })?;
         self.events
             .publish("container", "export", &record.id, attributes(&record));
         Ok(stream)

@@ -5,9 +5,8 @@ use crate::error::{Error, Result, conflict, failed, internal, invalid, not_imple
 use crate::logging::Records;
 use crate::state::{Handle, View};
 use futures_util::FutureExt;
-use futures_util::stream::{try_unfold, unfold};
-use shoal_api_backend::{BoxStream, Bytes, LogStream, Logs};
-use shoal_api_types::go::percent_encode;
+use futures_util::stream::try_unfold;
+use shoal_api_backend::{BoxStream, Bytes, LogStream, Logs, log_details};
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_drivers_logs::{Line, ReadOptions, Stop, Stream, Time, read};
 use std::collections::BTreeMap;
@@ -84,6 +83,7 @@ pub(super) fn stream(handle: &Handle, options: &Logs) -> Result<BoxStream<Result
     let (sender, receiver) = mpsc::channel::<Result<Bytes>>(PIECES_MAX);
     let mut shape = Shape {
         options: options.clone(),
+        labels: encoded_labels(handle),
         tty: view.record.config.tty,
         open: None,
     };
@@ -108,27 +108,33 @@ pub(super) fn stream(handle: &Handle, options: &Logs) -> Result<BoxStream<Result
         .stack_size(256 << 10)
         .spawn(work)
         .map_err(|e| failed("start a thread to read the log", e))?;
-    let state = (receiver, guard);
-    Ok(Box::pin(unfold(state, |(mut receiver, guard)| async move {
-        let first: Result<Bytes, Error> = receiver.recv().await?;
-        let Ok(first) = first else {
-            return Some((first, (receiver, guard)));
-        };
-        let mut joined = Vec::new();
-        while joined.len() + first.len() < PIECE_BYTES {
-            match receiver.try_recv() {
-                Ok(Ok(more)) => {
-                    if joined.is_empty() {
-                        joined.extend_from_slice(&first);
-                    }
-                    joined.extend_from_slice(&more);
-                }
-                _ => break,
+    Ok(joined(receiver, guard))
+}
+
+/// Joins the pieces that are waiting. `guard` lives as long as the stream.
+fn joined(receiver: mpsc::Receiver<Result<Bytes>>, guard: impl Send + 'static) -> BoxStream<Result<Bytes>> {
+    let state = (receiver, guard, None);
+    Box::pin(try_unfold(
+        state,
+        |(mut receiver, guard, mut failure)| async move {
+            if let Some(error) = failure {
+                return Err::<_, Error>(error);
             }
-        }
-        let piece = if joined.is_empty() { first } else { joined.into() };
-        Some((Ok(piece), (receiver, guard)))
-    })))
+            let Some(first) = receiver.recv().await.transpose()? else {
+                return Ok(None);
+            };
+            let mut piece = Vec::from(first);
+            while piece.len() < PIECE_BYTES
+                && let Ok(more) = receiver.try_recv()
+            {
+                match more {
+                    Ok(more) => piece.extend_from_slice(&more),
+                    Err(error) => failure = Some(error),
+                }
+            }
+            Ok(Some((Bytes::from(piece), (receiver, guard, failure))))
+        },
+    ))
 }
 
 fn read_options(options: &Logs) -> ReadOptions {
@@ -146,6 +152,7 @@ fn plugin_stream(handle: &Handle, options: Logs, records: Records) -> BoxStream<
         records,
         Shape {
             options,
+            labels: encoded_labels(handle),
             tty,
             open: None,
         },
@@ -203,8 +210,20 @@ fn run_ended(handle: &Handle) -> impl Future<Output = ()> + Send + use<> {
     }
 }
 
+fn encoded_labels(handle: &Handle) -> Vec<String> {
+    handle
+        .view()
+        .record
+        .config
+        .labels
+        .iter()
+        .map(log_details::encode)
+        .collect()
+}
+
 struct Shape {
     options: Logs,
+    labels: Vec<String>,
     tty: bool,
     /// The frame that may go on: its stream, and where it begins.
     open: Option<(u8, usize)>,
@@ -238,7 +257,11 @@ impl Shape {
             out.push(b' ');
         }
         if self.options.details {
-            details(line.attrs, out);
+            let mut details = details(line.attrs);
+            if self.options.hide_env {
+                details = log_details::hide_env(&details, &self.labels);
+            }
+            out.extend(details.bytes());
             out.push(b' ');
         }
         out.extend_from_slice(line.text);
@@ -249,17 +272,17 @@ impl Shape {
     }
 }
 
-/// `key=value,key=value`, by key, each escaped as in a query.
-fn details(attrs: &[u8], out: &mut Vec<u8>) {
+/// `key=value,key=value`, by key.
+fn details(attrs: &[u8]) -> String {
     if attrs.is_empty() {
-        return;
+        return String::new();
     }
     let attrs: BTreeMap<String, String> = serde_json::from_slice(attrs).unwrap_or_default();
-    let escape = |text: &str| percent_encode(text).replace("%20", "+");
-    let pairs = attrs
+    attrs
         .iter()
-        .map(|(key, value)| format!("{}={}", escape(key), escape(value)));
-    out.extend(pairs.collect::<Vec<_>>().join(",").bytes());
+        .map(log_details::encode)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 #[cfg(test)]
@@ -276,6 +299,7 @@ mod tests {
         };
         let mut shape = Shape {
             options,
+            labels: Vec::new(),
             tty: false,
             open: None,
         };
@@ -304,6 +328,19 @@ mod tests {
             rest = &tail[length..];
         }
         frames
+    }
+
+    #[tokio::test]
+    async fn a_read_error_follows_the_pieces_before_it() {
+        use futures_util::StreamExt;
+        let (sender, receiver) = tokio::sync::mpsc::channel(3);
+        for item in [Ok("a".into()), Ok("b".into()), Err(super::system("unreadable"))] {
+            sender.try_send(item).unwrap();
+        }
+        drop(sender);
+        let mut pieces = super::joined(receiver, ());
+        assert_eq!(pieces.next().await.unwrap().unwrap(), "ab");
+        assert!(pieces.next().await.unwrap().is_err());
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! `docker wait`: registered before it answers, so that nothing that happens after is missed.
 
 use super::Containers;
-use crate::error::Result;
+use crate::error::{Result, system};
 use crate::state::View;
 use shoal_api_backend::{BoxStream, WaitCondition};
 use shoal_api_types::container::{WaitExitError, WaitResponse};
@@ -24,7 +24,10 @@ impl Containers {
                 }
                 if watch.changed().await.is_err() {
                     // The actor has ended with its container, or with the daemon.
-                    return Ok(answer(&watch.borrow()));
+                    return match last.phase().is_live() {
+                        true => Err(system("the daemon stopped before the container did")),
+                        false => Ok(answer(&last)),
+                    };
                 }
                 last = watch.borrow_and_update().clone();
             }

@@ -6,11 +6,14 @@ mod framing;
 mod input_end;
 mod reading;
 mod session;
+mod stalled;
 mod table;
 
 pub use detach::{Detachable, Keys};
 pub(crate) use ending::ending_after;
+pub(crate) use input_end::confirming;
 pub use session::kill as kill_session;
+pub(crate) use stalled::failing_if_stalled;
 pub use table::{Entry, State, Table};
 
 use crate::blocking::blocking;
@@ -19,7 +22,7 @@ use crate::error::{Result, conflict, failed, internal, invalid, not_found, syste
 use crate::events::Events;
 use crate::ids;
 use crate::launch::{self, Confinement, ExecRequest};
-use crate::state::{Record, Registry, View, attributes};
+use crate::state::{Owner, Record, Registry, View, attributes};
 use async_trait::async_trait;
 use framing::reframed;
 use shoal_api_backend as api;
@@ -149,10 +152,12 @@ impl Execs {
                 stdin: request.attach_stdin,
                 stdout: request.attach_stdout,
                 stderr: request.attach_stderr,
+                // Some of kubelet's clients end their input by leaving.
+                guard_input: view.record.owner() != Owner::Kubelet,
             }
         };
         let exec = shim::Exec {
-            id: id.into(),
+            id: table::id_in_shim(id, attach.any()),
             process,
             tty: request.tty,
             size: size.map(|[height, width]| (side(width), side(height))),
@@ -317,6 +322,10 @@ impl api::Execs for Execs {
         let stream = exec.stream.take();
         let exec = Arc::new(exec);
         let noted = self.keep(id, &container, exec.clone());
+        let stream = stream.map(|stream| {
+            let exec = exec.clone();
+            confirming(stream, async move { exec.confirm_input_end().await })
+        });
         let stream: Box<dyn api::Duplex> = match stream {
             Some(stream) => Box::new(ending_after(stream, async move {
                 if exec.runs().await {
@@ -369,33 +378,6 @@ impl api::Execs for Execs {
     }
 
     async fn inspect(&self, id: &str) -> Result<ExecInspect> {
-        let entry = self.entry(id)?;
-        let request = &entry.request;
-        let (running, exit_code, pid) = match &entry.state {
-            State::Created | State::Starting => (false, None, 0),
-            State::Running(handle) => (true, None, i64::from(handle.pid)),
-            State::Ended { exit_code, pid, .. } => (false, Some(*exit_code), *pid),
-        };
-        let mut words = request.cmd.iter().cloned();
-        let entrypoint = words.next().unwrap_or_default();
-        Ok(ExecInspect {
-            id: id.into(),
-            running,
-            exit_code,
-            process_config: ProcessConfig {
-                tty: request.tty,
-                entrypoint,
-                arguments: words.collect::<Vec<_>>().into(),
-                privileged: Some(request.privileged),
-                user: request.user.clone(),
-            },
-            open_stdin: request.attach_stdin,
-            open_stderr: request.attach_stderr,
-            open_stdout: request.attach_stdout,
-            can_remove: false,
-            container_id: entry.container.clone(),
-            detach_keys: Some(Keys::given(&request.detach_keys)),
-            pid,
-        })
+        Ok(self.entry(id)?.inspect(id))
     }
 }

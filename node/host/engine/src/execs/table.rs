@@ -1,7 +1,8 @@
 //! The execs that this daemon knows of: asked for, running, and for a while those that ended.
 
+use super::detach::Keys;
 use parking_lot::Mutex;
-use shoal_api_types::exec::ExecCreateRequest;
+use shoal_api_types::exec::{ExecCreateRequest, ExecInspect, ProcessConfig};
 use shoal_node_drivers_shim::ExecHandle;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +13,12 @@ use tokio::sync::Notify;
 const ENDED_FOR: Duration = Duration::from_secs(300);
 /// More than this are never kept; the oldest that ended go first.
 const KEPT_MAX: usize = 8192;
+/// Marks an exec without streams for the next daemon. It is part of the id, so that shims of any release keep it.
+const DETACHED: &str = ".detached";
+
+pub fn id_in_shim(id: &str, is_attached: bool) -> String {
+    format!("{id}{}", if is_attached { "" } else { DETACHED })
+}
 
 #[derive(Clone, Default)]
 pub struct Table {
@@ -38,6 +45,38 @@ pub enum State {
         pid: i64,
         at: Instant,
     },
+}
+
+impl Entry {
+    pub fn inspect(&self, id: &str) -> ExecInspect {
+        let request = &self.request;
+        let (running, exit_code, pid) = match &self.state {
+            State::Created | State::Starting => (false, None, 0),
+            State::Running(handle) => (true, None, i64::from(handle.pid)),
+            State::Ended { exit_code, pid, .. } => (false, Some(*exit_code), *pid),
+        };
+        let mut words = request.cmd.iter().cloned();
+        let entrypoint = words.next().unwrap_or_default();
+        ExecInspect {
+            id: id.into(),
+            running,
+            exit_code,
+            process_config: ProcessConfig {
+                tty: request.tty,
+                entrypoint,
+                arguments: words.collect::<Vec<_>>().into(),
+                privileged: Some(request.privileged),
+                user: request.user.clone(),
+            },
+            open_stdin: request.attach_stdin,
+            open_stderr: request.attach_stderr,
+            open_stdout: request.attach_stdout,
+            can_remove: false,
+            container_id: self.container.clone(),
+            detach_keys: Some(Keys::given(&request.detach_keys)),
+            pid,
+        }
+    }
 }
 
 impl Table {
@@ -112,10 +151,13 @@ impl Table {
         self.changed.notify_waiters();
     }
 
-    /// Execs that ran on while the daemon was away. What they were asked for is not known any more.
+    /// Adopts the detached execs of an earlier daemon, without their requests. The others have lost their streams, and stay
+    /// unknown as in Docker: their clients would read any state but a failure as success.
     pub fn readopt(&self, container: &str, handles: Vec<ExecHandle>) {
         for handle in handles {
-            let id = handle.id().to_string();
+            let Some(id) = handle.id().strip_suffix(DETACHED).map(str::to_owned) else {
+                continue;
+            };
             let entry = Entry {
                 container: container.into(),
                 request: Arc::default(),

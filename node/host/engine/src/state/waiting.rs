@@ -76,6 +76,13 @@ struct SlotState {
 }
 
 impl Slot {
+    pub async fn confirm_input_end(self: Arc<Self>) {
+        let shim = self.state.lock().shim.clone();
+        if let Some(shim) = shim {
+            shim.confirm_input_end().await;
+        }
+    }
+
     pub fn take_shim(&self) -> Option<shim::Shim> {
         self.state.lock().shim.take()
     }

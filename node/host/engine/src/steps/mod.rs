@@ -187,6 +187,7 @@ async fn follow(
             stdin: false,
             stdout: true,
             stderr: true,
+            guard_input: false,
         };
         let streams = shim.attach(wanted).await.map_err(|e| system(e.to_string()))?;
         launch::open_gate(shim).await.map_err(|failure| failure.error)?;

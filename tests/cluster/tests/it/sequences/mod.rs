@@ -7,11 +7,12 @@
 //! `SHOAL_SHRINK` further runs. `SHOAL_ONLY=2,5` then repeats those steps of the seed.
 
 mod command;
-mod laptop;
+pub mod laptop;
 mod ledger;
+mod mistakes;
 mod observe;
 mod operator;
-mod project;
+pub mod project;
 mod protection;
 mod site;
 mod site_faults;
@@ -29,6 +30,8 @@ use steps::{Action, Place, SiteFault, Step};
 type Guarantee = fn(&mut Operator<'_>) -> Result<(), Failure>;
 
 const GUARANTEES: &[Guarantee] = &[
+    // Data is not replaced or shared unless the operator confirms it.
+    |operator| operator.check_data_owners(),
     // All acknowledged records are readable, or the service waits and says why.
     |operator| operator.settle(true),
     // The visitor is served, or `shoal status` names a problem.
