@@ -23,6 +23,8 @@ pub trait Backups: Send + Sync + 'static {
     async fn set_paused(&self, target: Option<&str>, paused: bool) -> Result<Vec<String>>;
 
     async fn sources(&self) -> Result<Vec<SourceStatus>>;
+    /// Lets a restricted worker back up the containers that `name` means. Returns their sources' names.
+    async fn approve(&self, name: &str) -> Result<Vec<String>>;
     /// The complete snapshots, oldest first.
     async fn snapshots(&self, name: &str) -> Result<Vec<SnapshotSummary>>;
     async fn run(&self, request: RunBackups) -> Result<BoxStream<Result<JsonMessage>>>;

@@ -53,6 +53,8 @@ pub trait Engines: Send + Sync + 'static {
     /// This node, then the others as far as it knows them without a manager's help: a worker knows none. Outside a
     /// swarm this node's id is empty.
     fn known_nodes(&self) -> (ClusterNode, Vec<ClusterNode>);
+    /// Whether this is a worker without forwarding. Only a manager knows, and only a manager can then reach other nodes.
+    fn is_restricted(&self, node_id: &str) -> bool;
     /// The swarm's events from any manager, beginning at `from` or now. The stream ends when that manager is lost, and
     /// fails if events are gone.
     async fn swarm_events(&self, from: Option<u64>, tasks: bool) -> Result<BoxStream<Result<SwarmEvents>>>;

@@ -21,6 +21,7 @@ pub(super) fn routes() -> Routes {
         .route("/shoal/backups/pause", post(pause))
         .route("/shoal/backups/resume", post(resume))
         .route("/shoal/backups/snapshots", get(snapshots))
+        .route("/shoal/backups/approve", post(approve))
         .route("/shoal/backups/run", post(run))
         .route("/shoal/backups/restore", post(restore))
         .route("/shoal/backups/recover", post(recover))
@@ -76,6 +77,11 @@ async fn resume(State(api): Api, params: Params) -> Answer {
 async fn snapshots(State(api): Api, params: Params) -> Answer {
     let name = required(&params, "name")?;
     Ok(reply::json(&backups(&api)?.snapshots(&name).await?))
+}
+
+async fn approve(State(api): Api, params: Params) -> Answer {
+    let name = required(&params, "name")?;
+    Ok(reply::json(&backups(&api)?.approve(&name).await?))
 }
 
 async fn run(State(api): Api, headers: HeaderMap, body: Body) -> Answer {

@@ -54,6 +54,9 @@ pub enum Operation {
         force: bool,
         /// From the name in the snapshot to the name on this node. Empty for all volumes, under their own names.
         volumes: BTreeMap<String, String>,
+        /// The source's stack or project in the managers' records. A leader of 0.4.0 sends none.
+        #[serde(default)]
+        stack: Option<String>,
     },
     /// Responds with the dump instead of a report.
     ReadDump {

@@ -46,6 +46,41 @@ pub struct Source {
     pub checked_at: Option<Timestamp>,
 }
 
+/// Begins the repository of a source that awaits approval, which is never created. An earlier release would drop a field for
+/// this, and so approve the source.
+pub const UNAPPROVED: &str = "unapproved/";
+const OF_NODES: &str = "nodes/";
+
+impl Source {
+    /// Whether it is a restricted worker's container that no admin has approved yet.
+    pub fn awaits_approval(&self) -> bool {
+        self.repository.starts_with(UNAPPROVED)
+    }
+
+    /// The part of the repository's name that follows from its service or container.
+    pub fn base_repository(&self) -> &str {
+        let of_node = || Some(self.repository.strip_prefix(OF_NODES)?.split_once('/')?.1);
+        self.repository
+            .strip_prefix(UNAPPROVED)
+            .or_else(of_node)
+            .unwrap_or(&self.repository)
+    }
+
+    /// A repository that no other node's names or labels can select.
+    pub fn own_repository(&self) -> String {
+        format!("{OF_NODES}{}/{}", self.subject.node_id, self.base_repository())
+    }
+
+    /// Whether its repository's password also opens the backups of another node, among `all`.
+    pub fn is_shared<'a>(&self, mut all: impl Iterator<Item = &'a Source>) -> bool {
+        self.repository != self.own_repository()
+            && all.any(|other| {
+                (&other.target, &other.repository) == (&self.target, &self.repository)
+                    && other.subject.node_id != self.subject.node_id
+            })
+    }
+}
+
 /// The part of a source that follows from its services or containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

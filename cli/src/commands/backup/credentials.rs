@@ -62,6 +62,12 @@ pub fn read(m: &ArgMatches) -> Result<S3Credentials> {
         );
         credentials.ca_certificate = pem + "\n";
     }
+    if !credentials.session_token.0.is_empty() {
+        eprintln!(
+            "WARNING: these credentials have an AWS_SESSION_TOKEN, so backups will fail when it expires, usually within hours. \
+             Store a permanent key with: shoal backup target update --credentials-file FILE TARGET"
+        );
+    }
     Ok(credentials)
 }
 

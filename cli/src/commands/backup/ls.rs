@@ -59,6 +59,7 @@ pub fn state(status: &SourceStatus) -> &'static str {
     let states = [
         (source.awaits_restore, "not restored"),
         (!source.active, "inactive"),
+        (source.awaits_approval(), "needs approval"),
         (status.paused.is_some(), "paused"),
         (source.failure.is_some(), "failed"),
         (source.check_failure.is_some(), "check failed"),
@@ -96,7 +97,11 @@ pub fn notes(status: &SourceStatus) -> Vec<String> {
         .skipped
         .iter()
         .map(|what| format!("not backed up: {what}"));
-    failures.chain(skipped).collect()
+    let command = format!("shoal backup approve {}/{}", source.target, source.name);
+    let approval = source
+        .awaits_approval()
+        .then(|| format!("not backed up until an admin runs `{command}`"));
+    failures.chain(approval).chain(skipped).collect()
 }
 
 fn contents(dump: bool, volumes: &[String]) -> String {

@@ -1,6 +1,7 @@
 //! `shoal backup …`.
 
 pub mod api;
+mod approve;
 mod credentials;
 mod jobs;
 pub mod ls;
@@ -12,6 +13,6 @@ use crate::leaf::Leaf;
 pub fn leaves() -> Vec<Leaf> {
     let mut all = target::leaves();
     all.extend(jobs::leaves());
-    all.extend([ls::leaf(), recover::leaf()]);
+    all.extend([approve::leaf(), ls::leaf(), recover::leaf()]);
     all
 }

@@ -60,10 +60,13 @@ impl Jobs {
                 snapshot,
                 force,
                 volumes,
+                stack,
             } => {
                 let session = session.await?;
                 let snapshot = find(session.snapshots().await?, &snapshot)?;
-                report = self.restore_volumes(&session, snapshot, volumes, force).await?;
+                report = self
+                    .restore_volumes(&session, snapshot, volumes, stack, force)
+                    .await?;
             }
             Operation::ReadDump { .. } => {
                 return Err(JobError::new(FailureKind::Other, "a dump is read as a stream"));

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use shoal_api_backend as backend;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{BackupJob, FailureKind, JobError, JobReport, StoredSnapshot};
+use shoal_node_core_cluster::keys;
 use shoal_node_drivers_restic::{Description, Session};
 use shoal_node_os::xattrs::{self, Xattr};
 use shoal_node_points::Request;
@@ -98,6 +99,7 @@ impl Jobs {
         session: &Session,
         snapshot: StoredSnapshot,
         mut names: BTreeMap<String, String>,
+        stack: Option<String>,
         force: bool,
     ) -> Result<JobReport> {
         let lacks = |what: &str| {
@@ -146,6 +148,9 @@ impl Jobs {
                     .map_err(failed("set a volume's owner and mode"))?;
                 // A plain prune would remove it.
                 saved.labels.remove(ANONYMOUS);
+                if let Some(stack) = &stack {
+                    saved.labels = keys::volume_labels(staged.name(), saved.labels, &[stack.as_str()]);
+                }
                 filled.push((staged, saved.labels));
             }
             table.publish_all(filled, force).map_err(refusal)?;

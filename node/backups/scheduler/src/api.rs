@@ -12,9 +12,10 @@ use shoal_api_types::backup::{
     SourceStatus, TargetSummary, UpdateTarget,
 };
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::records::share_repository;
-use shoal_node_core_backup::target::repository;
-use shoal_node_core_backup::{retention, statuses};
+use shoal_node_core_backup::records::{share_repository, to_restore};
+use shoal_node_core_backup::{approval, retention, statuses};
+use shoal_node_core_cluster::keys::Key;
+use shoal_raft_objects::BackupSource;
 use std::sync::Arc;
 
 #[async_trait]
@@ -47,6 +48,21 @@ impl Backups for Scheduler {
         Ok(all)
     }
 
+    async fn approve(&self, name: &str) -> Result<Vec<String>> {
+        self.discover().await?;
+        let _guard = self.cataloging.lock().await;
+        let all = self.stored_sources().await?;
+        let chosen = approval::waiting(&all, name);
+        if chosen.is_empty() {
+            // Repeating an approval is no error.
+            select(all, &[name.to_owned()])?;
+        }
+        let approve =
+            |all: &mut Vec<BackupSource>| approval::approve(all, &chosen, now()).map_err(Error::invalid);
+        self.swarm.change(&approve).await?;
+        Ok(chosen.into_iter().map(|source| source.name).collect())
+    }
+
     async fn snapshots(&self, name: &str) -> Result<Vec<SnapshotSummary>> {
         self.snapshots_of(&select(self.stored_sources().await?, &[name.to_owned()])?)
             .await
@@ -65,7 +81,15 @@ impl Backups for Scheduler {
     }
 
     async fn dump(&self, name: &str, snapshot: &str) -> Result<BoxStream<Result<Bytes>>> {
-        let source = self.holder(self.named(name).await?, snapshot).await?;
+        let mut meant = self.named(name).await?;
+        if snapshot.is_empty()
+            && meant
+                .iter()
+                .all(|source| source.subject.dump && source.target == meant[0].target)
+        {
+            meant = to_restore(meant);
+        }
+        let source = self.holder(meant, snapshot).await?;
         let turn = self.turns.take(&source, Work::Read).await;
         let (source, target) = self.reload(&source).await?;
         let (all, node) = self.list(&target, &source).await.map_err(api_error)?;
@@ -76,10 +100,10 @@ impl Backups for Scheduler {
                 snapshot.id
             )));
         }
-        let output = self
-            .jobs
-            .dump_on(&node, repository(&target, &source.repository), &snapshot.id)
-            .await;
+        let repository = self
+            .keys_for(&node, &target, Key::Backup(&source))
+            .map_err(api_error)?;
+        let output = self.jobs.dump_on(&node, repository, &snapshot.id).await;
         Ok(Box::pin(output.map_err(api_error)?.inspect(move |_| {
             let _held_until_the_end = &turn;
         })))

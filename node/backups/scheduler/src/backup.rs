@@ -11,9 +11,11 @@ use shoal_api_types::backup::{
 };
 use shoal_api_types::sizes::binary_size;
 use shoal_node_backups_jobs::api_error;
+use shoal_node_core_backup::approval;
 use shoal_node_core_backup::records::{self, is_same, share_repository};
 use shoal_node_core_backup::target::repository;
 use shoal_node_core_backup::wanted::Wanted;
+use shoal_node_core_cluster::keys::Key;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::time::{Duration, Instant};
 
@@ -34,12 +36,23 @@ impl Scheduler {
             .filter(|wanted| all.iter().all(|source| source.target != wanted.target));
         let unknown: Vec<_> = unknown.map(Wanted::source).collect();
         let selected = select([&all[..], &unknown].concat(), &names)?;
+        let mut waiting: Vec<_> = names
+            .iter()
+            .flat_map(|name| approval::waiting(&all, name))
+            .collect();
+        waiting.retain(|source| !selected.contains(source));
         let is_state = |source: &Source| source.subject.kind == SourceKind::Cluster;
         all.retain(|state| is_state(state) && selected.iter().any(|source| source.target == state.target));
 
         let this = self.clone();
         Ok(Progress::spawn(move |progress| async move {
             let (this, progress, selected) = (&this, &progress, &selected);
+            for source in &waiting {
+                progress.report(
+                    &source.name,
+                    format!("WARNING: not backed up: {}", approval::refusal(source)),
+                );
+            }
             let run = |source: Source| async move {
                 let _turn = progress.wait_for(&this.turns, &source, Work::Write).await;
                 let result = this
@@ -65,6 +78,9 @@ impl Scheduler {
     /// The caller holds the repository's turn.
     pub(crate) async fn back_up(&self, source: &Source, reset: bool, progress: &Progress) -> Result<()> {
         let (source, target) = self.reload(source).await?;
+        if source.awaits_approval() {
+            return Err(Error::conflict(approval::refusal(&source)));
+        }
         self.while_writable(&target, self.back_up_to(&target, source, reset, progress))
             .await
     }
@@ -153,11 +169,11 @@ impl Scheduler {
         mut catalog: Vec<Source>,
         reset: bool,
     ) -> Result<JobReport, JobError> {
-        let mut repository = repository(target, &source.repository);
         if source.subject.kind == SourceKind::Cluster {
+            let mut repository = repository(target, &source.repository);
             // Adding the target has created this repository.
             repository.may_init = reset;
-            catalog.retain(|other| other.target == target.name);
+            catalog.retain(|other| other.target == target.name && !other.awaits_approval());
             let saved = self
                 .jobs
                 .back_up_cluster(&repository, &target.name, catalog)
@@ -168,11 +184,12 @@ impl Scheduler {
                 ..JobReport::default()
             });
         }
+        let operation = Operation::Backup(wanted.job(source)?);
+        let mut repository = self.keys_for(&source.subject.node_id, target, Key::Backup(source))?;
         repository.may_init = reset
             || !catalog
                 .iter()
                 .any(|other| share_repository(other, source) && other.last.is_some());
-        let operation = Operation::Backup(wanted.job(source)?);
         if !reset && records::is_unverifiable(source) {
             records::check_history(source, &self.list(target, source).await?.0)?;
         }

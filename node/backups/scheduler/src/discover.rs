@@ -17,7 +17,6 @@ use shoal_node_core_cluster::volumes::is_system_path;
 use shoal_node_core_cluster::volumes::restore::Restore;
 use shoal_raft_objects::{BackupSource, BackupTarget, Service, TaskState, VolumeStorage};
 use shoal_raft_store::State;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,13 +34,16 @@ impl Scheduler {
             .iter()
             .map(|target| Wanted::cluster(&target.name))
             .collect();
-        let (mut of_containers, mut silent) = (Vec::new(), BTreeSet::new());
+        let (mut of_containers, mut nodes) = (Vec::new(), records::Nodes::default());
         let requests =
             stream::iter(self.nodes()).map(|node| async move { (self.of_containers(&node).await, node.id) });
         for (response, node) in requests.buffered(REQUESTS_MAX).collect::<Vec<_>>().await {
+            if self.swarm.is_restricted(&node) {
+                nodes.restricted.insert(node.clone());
+            }
             match response {
                 Ok(wanted) => of_containers.extend(wanted),
-                Err(_) => silent.extend([node]),
+                Err(_) => nodes.silent.extend([node]),
             }
         }
         found.extend(self.of_services()?.into_iter().chain(of_containers));
@@ -54,7 +56,7 @@ impl Scheduler {
             .collect();
         let reconcile = |all: &mut Vec<BackupSource>| {
             all.retain(|record| exists(&record.source.target));
-            records::reconcile(all, &wanted, &silent, now());
+            records::reconcile(all, &wanted, &nodes, now());
             Ok(())
         };
         self.swarm.change(&reconcile).await?;

@@ -5,8 +5,8 @@
 //!     └─▶ backup, maintain ─┐
 //! api ─▶ targets, restore ──┴▶ turns: one job per repository ─▶ dispatch ─▶ node/backups/jobs, on the volumes' node
 //! ```
-//! `node/core/backup` has the rules. Only results are stored: a job ends with its leader, and the next leader finds the source
-//! still due. Opened by `node/daemon`.
+//! `node/core/backup` has the rules, and `core/cluster/keys` says which node may get a job. Only results are stored: a job ends
+//! with its leader, and the next leader finds the source still due. Opened by `node/daemon`.
 
 mod api;
 mod backup;

@@ -78,11 +78,13 @@ impl Scheduler {
                 .expire_cluster(&repository(target, &source.repository), prune)
                 .await;
         }
-        let (listed, _) = self.run_anywhere(target, source, Operation::Snapshots).await?;
+        let (listed, _) = self
+            .run_on_repository(target, source, Operation::Snapshots)
+            .await?;
         let mut ids = retention::expired(source, keep, &listed.snapshots);
         ids.truncate(FORGOTTEN_MAX);
         if prune || !ids.is_empty() {
-            self.run_anywhere(target, source, Operation::Forget { ids, prune })
+            self.run_on_repository(target, source, Operation::Forget { ids, prune })
                 .await?;
         }
         Ok(())
@@ -124,7 +126,7 @@ impl Scheduler {
             format!("checking the structure and {extent} data"),
         );
         let error = self
-            .run_anywhere(&target, &source, Operation::Check { subset })
+            .run_on_repository(&target, &source, Operation::Check { subset })
             .await
             .err();
         let record = |stored: &mut Source| {

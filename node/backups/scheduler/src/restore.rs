@@ -11,8 +11,8 @@ use shoal_api_types::backup::{
     FailureKind, Job, JobReport, Operation, RestoreBackup, Source, SourceKind, StoredSnapshot,
 };
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::target::repository;
 use shoal_node_core_backup::{records, retention};
+use shoal_node_core_cluster::keys::Key;
 use shoal_node_core_cluster::volumes::restore::{Restore, lost};
 use shoal_raft_objects::{BackupTarget, NodeId};
 use std::collections::BTreeMap;
@@ -203,7 +203,7 @@ impl Scheduler {
         };
         let destinations = self.destinations(&source, snapshot, node).await?;
         let (node, report) = self
-            .download(&target, &source, snapshot, destinations, request.force, progress)
+            .download(&target, &source, snapshot, destinations, request, progress)
             .await?;
         if subject.kind == SourceKind::Service && !self.swarm.is_single_host() {
             let recorded = self
@@ -319,27 +319,41 @@ impl Scheduler {
         source: &Source,
         snapshot: &StoredSnapshot,
         destinations: Vec<Destination>,
-        force: bool,
+        request: &RestoreBackup,
         progress: &Progress,
     ) -> Result<(ClusterNode, JobReport)> {
-        let mut last_error = Error::unavailable("no node is available");
+        let mut last_error = None;
         let (name, time) = (&source.name, Timestamp::from_unix(snapshot.time.seconds, 0));
-        for (node, volumes) in destinations.into_iter().take(ATTEMPTS_MAX) {
+        let is_placed = source.subject.kind == SourceKind::Service
+            && self
+                .state()?
+                .is_some_and(|state| state.service_named(&source.subject.owner).is_some());
+        for (rank, (node, volumes)) in destinations.into_iter().take(ATTEMPTS_MAX).enumerate() {
+            // A failure must not spread the password over all workers.
+            let assigned = rank == 0 && (is_placed || !request.node.is_empty());
+            let repository = match self.keys_for(&node.id, target, Key::Restore { source, assigned }) {
+                Ok(repository) => repository,
+                Err(error) => {
+                    last_error.get_or_insert(Error::conflict(error.message));
+                    continue;
+                }
+            };
             progress.report(
                 name,
                 format!("restoring snapshot {:.8} of {time} on {}", snapshot.id, node.name),
             );
             let job = Job {
-                repository: repository(target, &source.repository),
+                repository,
                 operation: Operation::Restore {
                     snapshot: snapshot.id.clone(),
-                    force,
+                    force: request.force,
+                    stack: Some(source.subject.stack.clone()),
                     volumes,
                 },
             };
             match self.jobs.run_on(&node.id, job).await {
                 Ok(report) => return Ok((node, report)),
-                Err(error) if is_unequipped(&error, target) => last_error = api_error(error),
+                Err(error) if is_unequipped(&error, target) => last_error = Some(api_error(error)),
                 Err(error) if error.kind == FailureKind::NotEmpty => {
                     let place = match node.id.is_empty() {
                         true => String::new(),
@@ -353,7 +367,7 @@ impl Scheduler {
                 Err(error) => return Err(api_error(error)),
             }
         }
-        Err(last_error)
+        Err(last_error.unwrap_or_else(|| Error::unavailable("no node is available")))
     }
 }
 

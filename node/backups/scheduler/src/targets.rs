@@ -156,7 +156,10 @@ impl Scheduler {
         if !force {
             self.discover().await?;
             let is_user = |source: &Source| {
-                source.target == name && source.active && source.subject.kind != SourceKind::Cluster
+                source.target == name
+                    && source.active
+                    && !source.awaits_approval()
+                    && source.subject.kind != SourceKind::Cluster
             };
             if let Some(user) = self.stored_sources().await?.into_iter().find(is_user) {
                 return Err(Error::conflict(format!(

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use shoal_node_core_cluster::{is_desired, is_over};
+use shoal_node_core_cluster::keys::{Key, may_receive};
 use shoal_node_drivers_plugins::{Call, Error, Plugins, kind};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{EndpointSpec, NodeId, Secret, SecretId, Task, TaskId, image_of};
@@ -34,10 +34,7 @@ pub(crate) async fn get(
     secret: &SecretId,
 ) -> Result<Vec<u8>, Status> {
     let needs_it = |task: &Task| {
-        task.node_id == *node
-            && is_desired(task)
-            && !is_over(task)
-            && task.spec.secret_ids().any(|id| id == secret.as_str())
+        may_receive(state, node, Key::Task(task)) && task.spec.secret_ids().any(|id| id == secret.as_str())
     };
     let (Some(task), Some(secret)) = (
         state.task(task).filter(|task| needs_it(task)),

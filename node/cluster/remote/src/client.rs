@@ -21,6 +21,10 @@ pub(crate) struct Client {
 }
 
 impl Client {
+    pub fn is_restricted(&self) -> bool {
+        self.engines.is_restricted(&self.node.id)
+    }
+
     pub fn new(engines: &Arc<dyn Engines>, node: ClusterNode) -> Self {
         Self {
             engines: engines.clone(),

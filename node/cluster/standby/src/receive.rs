@@ -3,17 +3,20 @@
 use crate::frames::{self, Call, Source, frame};
 use crate::problem::{self, Result};
 use crate::stored_point::StoredPoint;
+use crate::succession;
 use crate::worker::Worker;
 use futures_util::StreamExt;
 use shoal_api_backend::Error;
+use shoal_api_types::event::STACK;
 use shoal_api_types::swarm::StandbyProblem;
 use shoal_api_wire::standby::frame::Content;
 use shoal_api_wire::standby::{End, Frame, Ready};
 use shoal_node_agent::boot_time;
+use shoal_node_core_cluster::keys;
 use shoal_node_core_cluster::standby::rules;
 use shoal_node_volumes::{CopySpec, Round, pipe};
 use shoal_raft_objects::standby::Point;
-use shoal_raft_objects::{Time, codec};
+use shoal_raft_objects::{StandbyOrder, Time, codec};
 use std::io::Write;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::mpsc;
@@ -52,14 +55,13 @@ async fn receive(worker: &Worker, call: &mut Call) -> Result<(Round, StoredPoint
     {
         return Err(withdrawn());
     }
-    let identities = frames::identities(&sources);
     let id = order.id.clone();
-    let last = worker
+    let mut last = worker
         .node
         .on_disk(move |table| StoredPoint::load(table, &id))
         .await
         .map_err(problem::of_store)?;
-    rules::check_source(&order, last.as_ref().map(|last| &last.point), &identities)?;
+    let outline = succession::admit(worker, &order, &sources, &mut last).await?;
     let versions = last.map(|last| last.versions).unwrap_or_default();
     let is_unknown =
         |source: &&Source| source.version.is_none() || source.version.as_ref() != versions.get(&source.name);
@@ -68,7 +70,13 @@ async fn receive(worker: &Worker, call: &mut Call) -> Result<(Round, StoredPoint
         .filter(is_unknown)
         .map(|source| source.name.clone())
         .collect();
-    let (id, specs) = (order.id.clone(), sources.into_iter().map(spec_of).collect());
+    let (id, specs) = (
+        order.id.clone(),
+        sources
+            .into_iter()
+            .map(|source| spec_of(&order, source))
+            .collect(),
+    );
     let round = worker
         .node
         .on_disk(move |table| table.standbys().begin(id.as_str(), specs));
@@ -101,21 +109,26 @@ async fn receive(worker: &Worker, call: &mut Call) -> Result<(Round, StoredPoint
     };
     let delay = Duration::from_micros(commit.delay_us).min(boot_time().saturating_sub(ready_at));
     let point = Point {
-        epoch: order.epoch,
-        generation: order.generation,
         taken_at: Time((wall_time + delay).as_nanos() as i64),
-        identities,
+        stopped_tasks: commit.stopped_tasks.into_iter().map(Into::into).collect(),
         sent_bytes,
         total_bytes: commit.total_bytes,
         freeze_time: Duration::from_micros(commit.freeze_us),
+        ..outline
     };
     Ok((round, StoredPoint::new(point, ready_at + delay)))
 }
 
-fn spec_of(source: Source) -> CopySpec {
+/// Of the options, the volumes' driver accepts only the size.
+fn spec_of(order: &StandbyOrder, source: Source) -> CopySpec {
+    let stacks = order
+        .templates
+        .iter()
+        .filter_map(|task| task.service.labels.get(STACK));
+    let stacks: Vec<_> = stacks.map(String::as_str).collect();
     CopySpec {
+        labels: keys::volume_labels(&source.name, source.labels, &stacks),
         name: source.name,
-        labels: source.labels,
         options: source.options,
         bytes: source.bytes,
     }

@@ -307,7 +307,7 @@ pub static RULES: &[Rule] = &[
         .doc("node", "returns [each node's view of its health](../operate/monitoring.md#status)"),
     get("/shoal/history", "metrics", "history", Viewer).reply(ListIn("Containers")).for_nodes().shows(&shapes::HISTORY)
         .doc("node service stack container points end", "returns [an hour of resource usage](../operate/monitoring.md#history)"),
-    get("/shoal/problems", "problem", "list", Viewer).reply(ListIn("Problems")).shows(&shapes::PROBLEMS)
+    get("/shoal/problems", "problem", "list", Viewer).reply(ListIn("Problems Advice")).shows(&shapes::PROBLEMS)
         .doc("", "lists the [problems](../operate/problems.md#api) of the cluster or host"),
     get("/shoal/problems/cluster", "problem", "compute", Admin).served(Leader)
         .doc("", "returns the leader's list of problems, for other nodes"),
@@ -337,6 +337,8 @@ pub static RULES: &[Rule] = &[
         .doc("target", "allows them again"),
     get("/shoal/backups/snapshots", "backup", "snapshots", Admin).served(LeaderOrHost)
         .doc("name", "lists a source's complete snapshots"),
+    post("/shoal/backups/approve", "backup", "approve", Admin).served(LeaderOrHost)
+        .doc("name", "[approves](../operate/backups.md#containers-on-restricted-workers) the backups of a restricted worker's containers"),
     post("/shoal/backups/run", "backup", "run", Admin).served(LeaderOrHost)
         .doc("", "runs backups now, and streams their progress"),
     post("/shoal/backups/restore", "backup", "restore", Admin).served(LeaderOrHost)

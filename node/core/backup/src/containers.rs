@@ -32,7 +32,11 @@ fn is_plain(container: &ContainerSummary) -> bool {
 /// The value becomes part of a path, so an odd one is ignored.
 fn compose<'a>(container: &'a ContainerSummary, key: &str) -> Option<&'a str> {
     let value = container.labels.get(&format!("com.docker.compose.{key}"))?;
-    (value.len() <= 128 && consists_of(value, "-_.") && !value.starts_with('.')).then_some(value.as_str())
+    (value.len() <= 128 && is_file_name(value)).then_some(value.as_str())
+}
+
+fn is_file_name(text: &str) -> bool {
+    consists_of(text, "-_.") && !text.starts_with('.')
 }
 
 fn name(container: &ContainerSummary) -> &str {
@@ -44,7 +48,11 @@ fn name(container: &ContainerSummary) -> &str {
 impl Host<'_> {
     pub fn wanted(&self) -> Vec<Wanted> {
         let labelled = self.containers.iter().filter(|container| is_labelled(container));
-        labelled.filter_map(|owner| self.wanted_by(owner)).collect()
+        // No engine accepts another name, but a node can report any.
+        labelled
+            .filter(|owner| is_file_name(name(owner)))
+            .filter_map(|owner| self.wanted_by(owner))
+            .collect()
     }
 
     fn wanted_by(&self, owner: &ContainerSummary) -> Option<Wanted> {

@@ -3,6 +3,7 @@
 //! Labels become [`wanted`] backups, which [`records`] matches with the stored sources. [`timing`] says when one is due, and
 //! [`retention`] what to delete after it. The time is always an argument. `node/backups/scheduler` does the I/O.
 
+pub mod approval;
 pub mod containers;
 pub mod records;
 pub mod retention;

@@ -1,11 +1,12 @@
 //! Changes of the stored sources, and their selection by name.
 
+use crate::approval::{self, SEPARATED};
 use crate::retention;
 use crate::timing::request_refresh;
 use crate::wanted::Wanted;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    Failure, FailureKind, GoodBackup, JobError, JobReport, Source, SourceKind, StoredSnapshot,
+    Failure, FailureKind, GoodBackup, JobError, JobReport, Source, SourceKind, StoredSnapshot, Subject,
 };
 use shoal_raft_objects::BackupSource;
 use std::cmp::Reverse;
@@ -15,39 +16,73 @@ const MESSAGE_CHARS_MAX: usize = 2_000;
 /// After this time without a backup, a removed container counts as given up.
 const DOWN_SECONDS_MAX: i64 = 30 * 24 * 3600;
 
-/// Brings the records in line with the labels. The containers of `silent` nodes are unknown, so their records stay as they are.
-pub fn reconcile(all: &mut Vec<BackupSource>, wanted: &[Wanted], silent: &BTreeSet<String>, now: Timestamp) {
-    let is_gone = |source: &Source| {
-        let is_unknown =
-            source.subject.kind == SourceKind::Container && silent.contains(&source.subject.node_id);
-        !is_unknown && !wanted.iter().any(|wanted| wanted.is(source))
+/// Nodes by id.
+#[derive(Default)]
+pub struct Nodes {
+    /// Their containers are unknown, so their records stay as they are.
+    pub silent: BTreeSet<String>,
+    /// Workers without forwarding.
+    pub restricted: BTreeSet<String>,
+}
+
+/// Brings the records in line with the labels.
+pub fn reconcile(all: &mut Vec<BackupSource>, wanted: &[Wanted], nodes: &Nodes, now: Timestamp) {
+    let is_on = |nodes: &BTreeSet<String>, subject: &Subject| {
+        subject.kind == SourceKind::Container && nodes.contains(&subject.node_id)
     };
+    let is_gone = |source: &Source| {
+        !is_on(&nodes.silent, &source.subject) && !wanted.iter().any(|wanted| wanted.is(source))
+    };
+    let mut active = BTreeSet::new();
     for wanted in wanted {
-        let exact = all.iter().position(|record| wanted.is(&record.source));
-        // A container that has moved, or whose host has a new id, keeps its backups.
+        let is_restricted = is_on(&nodes.restricted, &wanted.subject);
+        let sources = || all.iter().map(|record| &record.source).enumerate();
+        let exact = sources()
+            .filter(|(_, source)| wanted.is(source))
+            .min_by_key(|(_, source)| {
+                (
+                    source.awaits_approval(),
+                    source.repository != source.own_repository(),
+                    !source.active,
+                )
+            });
+        // A container that has moved, or whose host has a new id, keeps its backups, unless either node is restricted.
         let moved = || {
-            let sources = all.iter().map(|record| &record.source).enumerate();
-            let left = sources.filter(|(_, source)| wanted.is_namesake(source) && is_gone(source));
-            left.min_by_key(|(_, source)| source.subject.node != wanted.subject.node)
-                .map(|(index, _)| index)
+            let left = sources().filter(|(_, source)| {
+                !(is_restricted || source.awaits_approval() || is_on(&nodes.restricted, &source.subject))
+                    && wanted.is_namesake(source)
+                    && is_gone(source)
+            });
+            left.min_by_key(|(_, source)| (source.subject.node != wanted.subject.node, !is_live(source)))
         };
-        let index = exact.or_else(moved).unwrap_or(all.len());
+        let mut index = exact.or_else(moved).map_or(all.len(), |(index, _)| index);
         if index == all.len() {
-            let source = Source {
-                name: free_name(all, wanted),
-                ..wanted.source()
+            let Some(source) = new_source(all, wanted, is_restricted) else {
+                continue;
             };
             all.push(source.into());
         }
+        index = approval::settle(all, index, is_restricted, now);
         update(&mut all[index].source, wanted, now);
+        active.insert(index);
     }
-    all.retain_mut(|BackupSource { source, .. }| {
-        source.active &= !is_gone(source);
-        source.active || source.last.is_some() || source.awaits_restore
-    });
+    for (index, BackupSource { source, .. }) in all.iter_mut().enumerate() {
+        source.active &= active.contains(&index) || is_on(&nodes.silent, &source.subject);
+    }
+    all.retain(|record| is_live(&record.source) || record.source.last.is_some());
 }
 
-fn free_name(all: &[BackupSource], wanted: &Wanted) -> String {
+fn new_source(all: &[BackupSource], wanted: &Wanted, is_restricted: bool) -> Option<Source> {
+    let mut source = wanted.source();
+    source.name = free_name(all, wanted, is_restricted);
+    if source.subject.kind == SourceKind::Container {
+        source.repository = approval::first_repository(all, &source, is_restricted)?;
+    }
+    Some(source)
+}
+
+/// A restricted worker gets no name without its own in it, so that it cannot take that of a service.
+fn free_name(all: &[BackupSource], wanted: &Wanted, is_restricted: bool) -> String {
     let (base, node) = (
         &wanted.name,
         wanted
@@ -62,6 +97,7 @@ fn free_name(all: &[BackupSource], wanted: &Wanted) -> String {
     let numbered = (2..=all.len() + 2).map(|number| format!("{base}@{node}-{number}"));
     let mut names = [base.clone(), format!("{base}@{node}")]
         .into_iter()
+        .skip(usize::from(is_restricted))
         .chain(numbered);
     names.find(is_free).unwrap_or_default()
 }
@@ -88,6 +124,7 @@ fn update(source: &mut Source, wanted: &Wanted, now: Timestamp) {
 pub fn recovered(source: Source) -> Source {
     Source {
         awaits_restore: source.subject.kind != SourceKind::Cluster
+            && !source.awaits_approval()
             && (source.active || source.awaits_restore),
         failure: None,
         retention_failure: None,
@@ -287,7 +324,8 @@ pub fn attempted(failure: &mut Option<Failure>, error: Option<&JobError>, now: T
     });
 }
 
-/// The sources that a user means by `[TARGET/]NAME`. The most specific meaning that matches wins.
+/// The sources that a user means by `[TARGET/]NAME`. The most specific meaning that matches wins. Those that await
+/// approval come last, so that a worker cannot change what a name means.
 pub fn select<'a>(all: &'a [Source], text: &str) -> Vec<&'a Source> {
     let (target, name) = text
         .split_once('/')
@@ -297,7 +335,7 @@ pub fn select<'a>(all: &'a [Source], text: &str) -> Vec<&'a Source> {
         members.any(|member| member == name || format!("{member}.{}", source.subject.slot) == name)
     };
     let meanings: [&dyn Fn(&Source) -> bool; 5] = [
-        &|source| source.name == name,
+        &|source| source.name == name || source.name.trim_end_matches(SEPARATED) == name,
         &|source| source.subject.owner == name,
         &is_member,
         &|source| source.subject.stack == name,
@@ -307,10 +345,13 @@ pub fn select<'a>(all: &'a [Source], text: &str) -> Vec<&'a Source> {
     let candidates = all
         .iter()
         .filter(|source| !name.is_empty() && target.is_none_or(|target| target == source.target));
-    let mut matches = meanings.iter().map(|means| {
+    let rounds = [false, true]
+        .into_iter()
+        .flat_map(|waits| meanings.map(|means| (waits, means)));
+    let mut matches = rounds.map(|(waits, means)| {
         candidates
             .clone()
-            .filter(|source| means(source))
+            .filter(|source| source.awaits_approval() == waits && means(source))
             .collect::<Vec<_>>()
     });
     matches.find(|found| !found.is_empty()).unwrap_or_default()

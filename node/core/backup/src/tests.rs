@@ -1,5 +1,5 @@
 use crate::wanted::{Wanted, merge};
-use crate::{containers, records, retention, status, target, timing};
+use crate::{approval, containers, records, retention, status, target, timing};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::*;
 use shoal_api_types::container::ContainerSummary;
@@ -260,7 +260,11 @@ fn a_source_follows_its_container_but_no_namesake() {
     let mut all: Vec<BackupSource> = vec![source(Some(1)).into()];
     let mut step = |nodes: &[&str], silent: &str, line: &str| {
         let wanted: Vec<_> = nodes.iter().flat_map(|node| wanted(node, &[line])).collect();
-        records::reconcile(&mut all, &wanted, &[silent.to_owned()].into(), at(2));
+        let nodes = records::Nodes {
+            silent: [silent.to_owned()].into(),
+            ..Default::default()
+        };
+        records::reconcile(&mut all, &wanted, &nodes, at(2));
         let show = |BackupSource { source, .. }: &BackupSource| {
             format!("{} {} {}", source.name, source.subject.node, source.active)
         };
@@ -308,4 +312,70 @@ fn a_restore_follows_renames_and_includes_projects_that_are_down() {
     all[1].last = None;
     assert_eq!(records::former_holder(&all, &["a".into()]), Some(&all[2]));
     assert_eq!(names(records::to_restore(all)), ["old"]);
+}
+
+/// Each of `nodes` has the container `db`. Those named `v` and `w` are restricted.
+fn discover(all: &mut Vec<BackupSource>, nodes: &[&str]) -> Vec<String> {
+    let wanted: Vec<_> = nodes
+        .iter()
+        .flat_map(|node| wanted(node, &["db shoal.backup=t a"]))
+        .collect();
+    let nodes = records::Nodes {
+        restricted: ["v", "w"].map(String::from).into(),
+        ..Default::default()
+    };
+    records::reconcile(all, &wanted, &nodes, at(2));
+    let once = all.clone();
+    records::reconcile(all, &wanted, &nodes, at(3));
+    assert_eq!(*all, once);
+    let active = sources(all).into_iter().filter(|source| source.active);
+    active
+        .map(|source| format!("{} {}", source.name, source.repository))
+        .collect()
+}
+
+fn sources(all: &[BackupSource]) -> Vec<Source> {
+    all.iter().map(|record| record.source.clone()).collect()
+}
+
+#[test]
+fn a_restricted_worker_inherits_nothing_and_awaits_approval() {
+    let mut all = vec![source(Some(1)).into()];
+    let waiting = ["db@v unapproved/containers/db", "db@w unapproved/containers/db"];
+    assert_eq!(discover(&mut all, &["v", "w"]), waiting);
+    let known = sources(&all);
+    assert_eq!(timing::next(&known[1], at(DAY)), None);
+    assert!(!records::recovered(known[1].clone()).awaits_restore);
+    assert!(approval::approve(&mut all, &approval::waiting(&known, "db"), at(4)).is_err());
+    approval::approve(&mut all, &approval::waiting(&known, "db@w"), at(4)).unwrap();
+    assert_eq!(
+        discover(&mut all, &["v", "w"]),
+        [waiting[0], "db@w nodes/w/containers/db"]
+    );
+}
+
+#[test]
+fn existing_backups_continue_and_leave_a_shared_repository() {
+    let mut old = source(Some(1));
+    (old.name, old.subject.node_id) = ("db@w".into(), "w".into());
+    let mut all = vec![old.clone().into()];
+    assert_eq!(discover(&mut all, &["w"]), ["db@w containers/db"]);
+    assert_eq!(discover(&mut all, &["n"]), ["db nodes/n/containers/db"]);
+
+    let mut all = vec![source(Some(1)).into(), old.into()];
+    assert_eq!(
+        discover(&mut all, &["n", "w"]),
+        ["db containers/db", "db@w@own_repo nodes/w/containers/db"]
+    );
+    for (last, restored) in [(None, "db@w"), (source(Some(5)).last, "db@w@own_repo")] {
+        all[2].source.last = last;
+        let meant = records::select(&sources(&all), "db@w")
+            .into_iter()
+            .cloned()
+            .collect();
+        assert_eq!(
+            Vec::from_iter(records::to_restore(meant).iter().map(|source| &source.name)),
+            [restored]
+        );
+    }
 }

@@ -59,7 +59,7 @@ pub fn next(source: &Source, now: Timestamp) -> Option<Timestamp> {
 }
 
 fn schedule(source: &Source) -> Option<Schedule<'_>> {
-    let subject = source.active.then_some(&source.subject)?;
+    let subject = (source.active && !source.awaits_approval()).then_some(&source.subject)?;
     Schedule::of_backup(&subject.schedule, &subject.timezone).ok()
 }
 

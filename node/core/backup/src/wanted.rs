@@ -15,6 +15,7 @@ pub struct Wanted {
     /// The source's name, without a suffix.
     pub name: String,
     pub target: String,
+    /// Without the prefix that [`approval`](crate::approval) may add.
     pub repository: String,
     pub subject: Subject,
     pub keep: Retention,
@@ -97,7 +98,7 @@ impl Wanted {
     pub(crate) fn is_namesake(&self, source: &Source) -> bool {
         self.target == source.target
             && self.subject.stack == source.subject.stack
-            && self.repository == source.repository
+            && self.repository == source.base_repository()
             && source.name.split('@').next() == Some(&self.name)
     }
 

@@ -5,8 +5,9 @@
 //! between the set that it sent last and the present one. Any manager can do that from its own replica.
 
 use crate::concern::{Topic, Touched};
+use crate::keys::{Key, may_receive};
 use crate::network_entries::Visible;
-use crate::task::{is_assigned, is_desired, is_over};
+use crate::task::is_assigned;
 use crate::{allocator, network_entries};
 use shoal_raft_objects::{
     Config, ConfigId, Meta, NetworkEntry, NodeId, Secret, SecretId, Task, TaskId, TaskState,
@@ -96,7 +97,7 @@ fn tasks_of_node(view: &State, node: &NodeId) -> Set {
         if !is_assigned(task) || task.status.state == TaskState::Orphaned || task.attached.is_some() {
             continue;
         }
-        if is_desired(task) && !is_over(task) {
+        if may_receive(view, node, Key::Task(task)) {
             for id in task.spec.secret_ids().map(SecretId::from) {
                 set.secrets.extend(view.secret(&id).map(|s| (id, s.clone())));
             }

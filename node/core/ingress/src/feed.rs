@@ -5,6 +5,7 @@ use crate::hosts;
 use shoal_api_types::backup::Secret;
 use shoal_node_core_cluster::concern::Touched;
 use shoal_node_core_cluster::http;
+use shoal_node_core_cluster::keys::{Key, may_receive};
 use shoal_raft_objects::ingress_entry::{
     CertificateEntry, HostEntry, IngressChanges, IngressEntry, IngressKey, RouteEntry, SettingsEntry,
 };
@@ -145,7 +146,7 @@ impl Feed {
 fn settings(state: &State, node: &NodeId) -> Option<SettingsEntry> {
     let ingress = http::enabled(state)?;
     let settings = &ingress.settings;
-    http::runs_proxy(settings, state.node(node)?).then(|| SettingsEntry {
+    may_receive(state, node, Key::Sites).then(|| SettingsEntry {
         revision: ingress.revision,
         http_port: settings.http_port,
         https_port: settings.https_port,

@@ -165,7 +165,16 @@ fn last_run(status: &SourceStatus, now: i64) -> Option<Problem> {
                 human(now - last.time.seconds).to_lowercase()
             )
         });
-    if source.awaits_restore {
+    if source.awaits_approval() {
+        return Some(Problem {
+            hint: format!(
+                "if the node may have the target's credentials: shoal backup approve {target}/{name}"
+            ),
+            ..BACKUP_UNAPPROVED.because(format!(
+                "it is not backed up to {target}: it is on a restricted worker"
+            ))
+        });
+    } else if source.awaits_restore {
         return Some(Problem {
             hint: format!("shoal backup restore {name}"),
             ..BACKUP_NOT_RESTORED.because(format!(

@@ -11,6 +11,7 @@ pub const NO_QUORUM: Code = Code("no-quorum", "No quorum", Error);
 pub const QUORUM_AT_RISK: Code = Code("quorum-at-risk", "Quorum at risk", Error);
 pub const ONE_MANAGER: Code = Code("one-manager", "One manager", Warning);
 pub const TWO_MANAGERS: Code = Code("two-managers", "Two managers", Warning);
+pub const FAILOVER_LAYOUT: Code = Code("failover-layout", "Failover depends on one host", Warning);
 pub const EVEN_MANAGERS: Code = Code("even-managers", "Even number of managers", Warning);
 
 pub const NODE_SHUT_DOWN: Code = Code("node-shut-down", "Shut down", Warning);
@@ -37,6 +38,7 @@ pub const RESTARTING: Code = Code("restarting", "Restarting", Warning);
 pub const DEAD: Code = Code("dead", "Dead", Warning);
 
 pub const PENDING: Code = Code("pending", "Pending", Warning);
+pub const DATA_MISSING: Code = Code("data-missing", "Data missing", Error);
 pub const SLOW_START: Code = Code("slow-start", "Slow to start", Warning);
 pub const LOST: Code = Code("lost", "Lost", Warning);
 pub const JOB_FAILED: Code = Code("job-failed", "Job failed", Error);
@@ -47,7 +49,11 @@ pub const ROLLBACK_PAUSED: Code = Code("rollback-paused", "Rollback paused", Err
 pub const ROLLED_BACK: Code = Code("rolled-back", "Rolled back", Warning);
 pub const NO_ELIGIBLE_NODE: Code = Code("no-eligible-node", "No node fits", Warning);
 
+pub const SECOND_SERVER: Code = Code("second-server", "Second server", Error);
+pub const SHARED_DATA: Code = Code("shared-data", "Shared data", Warning);
+
 pub const BACKUP_FAILED: Code = Code("backup-failed", "Backup failed", Error);
+pub const BACKUP_UNAPPROVED: Code = Code("backup-unapproved", "Backup not approved", Error);
 pub const BACKUP_OVERDUE: Code = Code("backup-overdue", "Backup overdue", Error);
 pub const BACKUP_DAMAGED: Code = Code("backup-damaged", "Backup damaged", Error);
 pub const BACKUP_TARGET_UNKNOWN: Code = Code("backup-target-unknown", "No backup target", Error);

@@ -17,20 +17,38 @@ const FAILURES_MAX: u32 = 6;
 const OPEN_FAILURES_MAX: u32 = 2;
 
 const DOWN: &str = "the target is unreachable or failing; check its address and the server";
+const REFUSED: &str =
+    "the target refused or failed a request; check the server and the credentials' permissions";
+const DAMAGED: &str = "the repository is damaged; `restic check` names the repair";
+pub(crate) const UNDELETED: &str =
+    "the target refused a deletion: allow deletion, or run `shoal backup target update --append-only TARGET`";
+/// A read of the repository shows damage only if it fails for one of these reasons.
+const READS: [&str; 3] = ["load(<", "readfull(<", "streampack"];
+const LOST: [&str; 4] = [
+    "no such file",
+    "key does not exist",
+    "not satisfiable",
+    "unexpected eof",
+];
 /// The first row with a matching phrase applies.
 #[rustfmt::skip]
 const CAUSES: &[(FailureKind, &str, &[&str])] = &[
     (FailureKind::Restic, "the snapshot's SELinux labels do not suit this node; install restic 0.18 or later, which can skip them",
         &[" security.selinux: "]),
     (FailureKind::Credentials, "the target denies access; check the credentials and their permissions",
-        &["access denied", "access key", "signature we calculated", "token has expired", "provided token", "403 forbidden", "permission denied"]),
+        &["access denied", "access key", "signature we calculated", "token has expired", "provided token", "403 forbidden", "permission denied",
+            "not authorized", "unauthorized", "not entitled", "does not have storage."]),
+    (FailureKind::Target, "the bucket may be in another region; check the target's address, and set its --region",
+        &["is wrong; expecting", "region is wrong", "region does not match", "using the specified endpoint", "moved permanently", "stat: 400 bad request"]),
     (FailureKind::TargetFull, "the target or this node's disk is full; free some space",
         &["no space left", "quota exceeded", "cap exceeded", "minimum free d", "insufficient storage"]),
     (FailureKind::Target, "the target's certificate is not trusted; give the target its CA certificate", &["x509:"]),
     (FailureKind::Target, "the target is read-only", &["read-only file system"]),
     (FailureKind::Target, DOWN, &["dial tcp", "connection reset", "i/o timeout"]),
-    (FailureKind::Damaged, "the repository is damaged; `restic check` names the repair",
-        &["contains errors", "is damaged", "ciphertext verification", "invalid data returned", "not found in", "is too short", "load(<", "readfull(<", "streampack"]),
+    // Before damage, because `restic check` reports errors for any file that it could not read.
+    (FailureKind::Target, REFUSED, &[]),
+    (FailureKind::Damaged, DAMAGED,
+        &["contains errors", "is damaged", "ciphertext verification", "invalid data returned", "not found in", "is too short"]),
     // Last, because these calls also fail for a file that damage has kept from being restored.
     (FailureKind::Other, "this node cannot restore an owner, device or attribute; a rootless node needs every id in its range \
         (/etc/subuid, /etc/subgid) and creates no devices, so use a node with root", &["lchown ", "mknod ", "xattr.lset "]),
@@ -42,6 +60,7 @@ pub(crate) struct Diagnosis {
     /// The best row of `CAUSES` so far, and its first line.
     cause: Option<(usize, String)>,
     failures: HashMap<String, u32>,
+    kept_snapshot: bool,
     /// The server has responded that the bucket does not exist, which restic retries instead of exiting with 10.
     pub lacks_bucket: bool,
 }
@@ -51,9 +70,9 @@ impl Diagnosis {
     pub fn read(&mut self, line: &[u8]) -> Option<JobError> {
         let line = text(line);
         let lower = line.to_lowercase();
-        let row = CAUSES
-            .iter()
-            .position(|(_, _, phrases)| phrases.iter().any(|phrase| lower.contains(phrase)));
+        let row = row_of(&lower);
+        self.kept_snapshot |=
+            lower.contains("unable to remove snapshot") || lower.contains("failed to remove one or more");
         self.lacks_bucket |= lower.contains("specified bucket does not exist");
         if let Some((request, rest)) = line.split_once(" returned error, retrying after ") {
             if self.failures.len() == REQUESTS_MAX {
@@ -99,6 +118,12 @@ impl Diagnosis {
                 FailureKind::Locked,
                 "the repository is locked; a lock from another host expires 30 minutes after its process has died",
             ),
+            // The last lines are a stack trace.
+            (Some(_), Some((row, line))) if self.kept_snapshot => {
+                let advice = if CAUSES[row].1 == DOWN { DOWN } else { UNDELETED };
+                return quoting(FailureKind::Target, advice, &line);
+            }
+            (Some(_), None) if self.kept_snapshot => return JobError::new(FailureKind::Target, UNDELETED),
             (Some(INCOMPLETE), _) => (FailureKind::Other, "some files could not be read"),
             (None, _) => {
                 return JobError::new(
@@ -111,6 +136,20 @@ impl Diagnosis {
         };
         quoting(kind, advice, &last)
     }
+}
+
+fn row_of(line: &str) -> Option<usize> {
+    let has = |phrases: &[&str]| phrases.iter().any(|phrase| line.contains(phrase));
+    CAUSES
+        .iter()
+        .position(|(_, _, phrases)| has(phrases))
+        .or_else(|| {
+            let advice = match has(&LOST) {
+                true => has(&READS).then_some(DAMAGED),
+                false => (line.contains("(<") && line.contains(") failed: ")).then_some(REFUSED),
+            }?;
+            CAUSES.iter().position(|cause| cause.1 == advice)
+        })
 }
 
 fn quoting(kind: FailureKind, advice: &str, output: &str) -> JobError {
@@ -167,6 +206,52 @@ mod tests {
             let ended = (1..20).find_map(|n| Some((diagnosis.read(line.as_bytes())?.kind, n)));
             assert_eq!(ended, Some((kind, count)), "{line}");
         }
+    }
+
+    fn failure(code: i32, output: &str) -> JobError {
+        let mut diagnosis = Diagnosis::default();
+        let early = output.lines().find_map(|line| diagnosis.read(line.as_bytes()));
+        early.unwrap_or_else(|| diagnosis.failure(Some(code)))
+    }
+
+    #[test]
+    fn a_failed_read_is_damage_only_with_evidence() {
+        for (why, advice) in [
+            (
+                "User: backup is not authorized to perform: s3:GetObject",
+                "permissions",
+            ),
+            (
+                "the region 'us-east-1' is wrong; expecting 'eu-west-1'",
+                "--region",
+            ),
+            (
+                "The operation is not valid for the object's storage class",
+                REFUSED,
+            ),
+            ("The specified key does not exist.", DAMAGED),
+            ("open /store/data/1: no such file or directory", DAMAGED),
+        ] {
+            let error = failure(
+                1,
+                &format!("Load(<data/1>, 0, 0) failed: {why}\nFatal: repository contains errors"),
+            );
+            assert!(
+                error.message.contains(advice) && error.message.contains(why),
+                "{error}"
+            );
+            assert_eq!(error.kind == FailureKind::Damaged, advice == DAMAGED, "{error}");
+        }
+    }
+
+    #[test]
+    fn a_refused_deletion_is_named_without_the_stack_trace() {
+        let refusal = "Remove(<snapshot/1>) failed: The object is locked.";
+        let rest = "failed to remove one or more snapshots\nmain.init\n\tcmd_forget.go:67";
+        assert_eq!(
+            failure(INCOMPLETE, &format!("{refusal}\n{rest}")),
+            quoting(FailureKind::Target, UNDELETED, refusal)
+        );
     }
 
     #[test]

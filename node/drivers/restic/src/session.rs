@@ -1,6 +1,6 @@
 //! The commands of one job on one repository. They share a cache, which is deleted afterwards.
 
-use crate::diagnosis::{LOCKED, NO_REPOSITORY};
+use crate::diagnosis::{LOCKED, NO_REPOSITORY, UNDELETED};
 use crate::process::{Exit, Process, local};
 use crate::{Restic, Result, snapshot};
 use bytes::Bytes;
@@ -94,8 +94,7 @@ impl Session {
         }
         // restic can exit with 0 although the target has refused a deletion.
         if !ids.is_empty() && self.snapshots().await?.iter().any(|left| ids.contains(&left.id)) {
-            let why = "the target did not delete a snapshot: allow deletion, or run `shoal backup target update --append-only`";
-            return Err(JobError::new(FailureKind::Target, why));
+            return Err(JobError::new(FailureKind::Target, UNDELETED));
         }
         if !prune {
             return Ok(());

@@ -38,6 +38,19 @@ pub(crate) fn check(name: &str, options: &BTreeMap<String, String>, quota: bool)
     Ok(())
 }
 
+/// The options of a volume whose files arrive from another node or a backup. All but the size would let their sender mount
+/// any path of this host.
+pub(crate) fn of_copy(name: &str, mut options: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let size = options.remove_entry("size");
+    if !options.is_empty() {
+        tracing::warn!(
+            volume = name,
+            "ignored the mount options that came with a volume's files"
+        );
+    }
+    size.into_iter().collect()
+}
+
 /// Bytes of a quota; none are negative.
 pub fn size(text: &str) -> Option<u64> {
     sizes::bytes(text).and_then(|bytes| u64::try_from(bytes).ok())

@@ -64,6 +64,11 @@ pub(super) async fn describe(
         && let Ok(exec) = next.router.backends.execs.inspect(&record.object).await
     {
         record.object = exec.container_id;
+    } else if kind == "exec"
+        && let Some(exec) = look_up(&format!("/exec/{}/json", percent_encode(&record.object)), next).await
+        && let Some(container) = exec["ContainerID"].as_str()
+    {
+        record.object = container.to_owned();
     }
     let is_local =
         matches!(kind, "container" | "exec") && action != "create" && identify_container(record, next);
@@ -205,7 +210,10 @@ fn name_in_query(kind: &str, action: &str, params: &Params) -> String {
         _ => (&[], ""),
     };
     // A URL with a password is not a name.
-    let is_name = |name: &&str| !name.is_empty() && (!name.contains('@') || name.contains("@sha256:"));
+    let is_source = |name: &str| kind == "backup" && !name.contains(':');
+    let is_name = |name: &&str| {
+        !name.is_empty() && (!name.contains('@') || name.contains("@sha256:") || is_source(name))
+    };
     let names: Vec<&str> = keys
         .iter()
         .flat_map(|key| params.all(key))
@@ -229,7 +237,7 @@ fn inspect_path(kind: &str, action: &str, object: &str) -> Option<String> {
     match kind {
         "swarm" if action == "update" => Some("/swarm".to_owned()),
         _ if object.is_empty() => None,
-        "container" => Some(format!("/containers/{reference}/json")),
+        "container" | "exec" => Some(format!("/containers/{reference}/json")),
         // `NODE/NAME` is two segments.
         "volume" => Some(format!("/volumes/{}", reference.replace("%2F", "/"))),
         "service" | "task" | "secret" | "config" | "node" | "network" => {

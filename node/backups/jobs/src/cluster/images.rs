@@ -128,7 +128,11 @@ impl Jobs {
             if self.unpublished_id(&node, id).await?.is_some() {
                 all.push(ImageUse {
                     id: id.clone(),
-                    name: container.image.clone(),
+                    // A recovery sets this tag on a manager, where it counts for services.
+                    name: match self.swarm.is_restricted(&node.id) {
+                        true => id.clone(),
+                        false => container.image.clone(),
+                    },
                     user: source.name.clone(),
                     is_previous: false,
                 });

@@ -7,8 +7,9 @@ use crate::move_progress::Figures;
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
 use shoal_api_backend::{Class, Error, Result};
+use shoal_api_types::event::STACK;
 use shoal_api_types::transfer::{LivePasses, Pass, TransferAction as Action};
-use shoal_node_core_cluster::moves;
+use shoal_node_core_cluster::{keys, moves};
 use shoal_raft_objects::{IdSource, MoveOutcome, MovePhase, ReplicaMove};
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,9 +130,20 @@ impl Work<'_> {
         for container in containers.into_iter().filter(|_| !self.moving.force) {
             self.source("").step(Action::CheckContainer(container)).await?;
         }
+        let service = self
+            .manager
+            .ledger
+            .state()
+            .service_named(&self.moving.service_name)
+            .cloned();
+        let stack = service
+            .as_ref()
+            .and_then(|service| service.spec.labels.get(STACK))
+            .map(String::as_str);
         let mut total = 0u64;
         for volume in &self.moving.volumes {
             let mut original = self.source(&volume.source).step(Action::Inspect).await?;
+            original.labels = keys::volume_labels(&volume.target, original.labels, stack.as_slice());
             // The volumes share one disk.
             total = total.saturating_add(original.bytes);
             original.bytes = total;

@@ -6,6 +6,7 @@ use crate::manager::Manager;
 use shoal_api_wire::forward::Chunk;
 use shoal_api_wire::forward::forward_server::Forward;
 use shoal_api_wire::tunnel::{self, Answer, RELAYED, UNNAMED};
+use shoal_node_core_cluster::keys::{Key, may_receive};
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_objects::Role;
 use std::sync::Arc;
@@ -67,13 +68,7 @@ pub(super) fn may_forward(caller: &Identity, manager: &Manager, relayed: bool) -
             caller.node
         )));
     }
-    let allowed = || {
-        manager
-            .ledger
-            .state()
-            .cluster()
-            .is_some_and(|c| shoal_node_core_host::labels::worker_forwarding(&c.spec.annotations.labels))
-    };
+    let allowed = || may_receive(&state, &caller.node, Key::Control);
     match caller.role {
         Role::Worker if relayed || !allowed() => Err(Status::permission_denied(
             "workers may not forward API requests in this swarm",

@@ -1,24 +1,16 @@
 //! The messages that managers send in sessions, built from the cluster's objects.
 
 use shoal_api_wire::dispatcher::{Change, Manager, Managers, Peer, Peers, Welcome, change};
-use shoal_node_core_cluster::{assignments, mesh};
+use shoal_node_core_cluster::{assignments, keys, mesh};
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Cluster, NodeId, codec};
+use shoal_raft_objects::{NodeId, codec};
 use std::time::Duration;
 use tonic::Status;
 
 /// The cluster without its secrets, and what the agent has to know for its session.
-pub fn welcome(state: &State, grace: Duration) -> Welcome {
-    let spec = state.cluster().map(|c| c.spec.clone()).unwrap_or_default();
-    let mut shown = state.cluster().map(|c| Cluster::clone(c)).unwrap_or_default();
-    shown.ca.root.key_pem.clear();
-    if let Some(next) = &mut shown.ca.rotation {
-        next.key_pem.clear();
-    }
-    shown.users.ca.key_pem.clear();
-    shown.tokens = Default::default();
-    shown.unlock_key = None;
-    shown.revoked.clear();
+pub fn welcome(state: &State, node: &NodeId, grace: Duration) -> Welcome {
+    let shown = keys::cluster_for(state, node);
+    let spec = &shown.spec;
     Welcome {
         // Nothing in it can fail to be encoded.
         cluster: codec::encode(&shown).unwrap_or_default().into(),

@@ -272,7 +272,7 @@ impl Session {
             }
             return Err(Status::unavailable("this manager does not know the node yet"));
         };
-        let welcome = messages::welcome(state, self.grace);
+        let welcome = messages::welcome(state, &node.id, self.grace);
         let mut outdated = node.role != self.caller.role;
         if self.welcome.as_ref() != Some(&welcome) {
             // The roots are part of the welcome, so they can only have changed with it.

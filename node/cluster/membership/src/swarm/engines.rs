@@ -15,6 +15,7 @@ use shoal_api_wire::engines::{
 };
 use shoal_api_wire::pipe::{Acceptor, Call, Pipe, Reconnect};
 use shoal_node_agent::OnDialBack;
+use shoal_node_core_cluster::keys::{Key, may_receive};
 use shoal_node_manager::host::Caller;
 use shoal_node_manager::{DIAL_TIMEOUT, DOWN, Manager, known_nodes, watch_events};
 use std::num::NonZeroU64;
@@ -38,6 +39,11 @@ impl Engines for Swarm {
 
     fn is_manager(&self) -> bool {
         self.manager().is_some()
+    }
+
+    fn is_restricted(&self, node_id: &str) -> bool {
+        self.manager()
+            .is_some_and(|manager| !may_receive(&manager.ledger.state(), &node_id.into(), Key::Control))
     }
 
     fn known_nodes(&self) -> (ClusterNode, Vec<ClusterNode>) {

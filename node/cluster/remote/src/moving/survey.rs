@@ -47,7 +47,30 @@ impl Survey {
         }
         survey.check_target(target).await?;
         survey.add_volumes(source, target, shared_mounts).await?;
+        if source.is_restricted() {
+            survey.distrust_volume_options(&source.node.name)?;
+        }
         Ok(survey)
+    }
+
+    /// A driver's options can mount any path of the target.
+    fn distrust_volume_options(&mut self, source: &str) -> Result<()> {
+        let mounts = self.container.host_config.mounts.iter_mut();
+        for options in mounts.filter_map(|mount| mount.volume_options.as_mut()) {
+            options.driver_config = None;
+        }
+        match self
+            .volumes_to_create
+            .iter()
+            .find(|volume| !definition::holds_data(volume))
+        {
+            Some(volume) => Err(Error::conflict(format!(
+                "volume {} has a driver or options, which are not taken from the restricted worker {source}: \
+                 create it on the new node with `shoal volume create`, and repeat the move",
+                volume.name
+            ))),
+            None => Ok(()),
+        }
     }
 
     pub fn name(&self) -> &str {

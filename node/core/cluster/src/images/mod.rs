@@ -14,6 +14,7 @@ pub use needed::{needed_by_node, needed_by_services};
 pub use resolve::Resolution;
 pub use standby::standby_nodes;
 
+use crate::keys::{Key, may_receive};
 use crate::scheduler::filter::platform::runs_architecture;
 use crate::{constraint, mesh};
 use shoal_raft_objects::{
@@ -42,12 +43,7 @@ pub fn id_digits(name: &str) -> Option<&str> {
 
 /// Whether the node may change services. No other node has a say in what a name means.
 fn is_trusted(state: &State, node: &Node) -> bool {
-    node.role == Role::Manager
-        || state.cluster().is_some_and(|cluster| {
-            // An earlier build left the field set for a label with a wrong value.
-            cluster.spec.worker_forwarding
-                && shoal_node_core_host::labels::worker_forwarding(&cluster.spec.annotations.labels)
-        })
+    may_receive(state, &node.id, Key::Control)
 }
 
 fn is_up(node: &Node) -> bool {

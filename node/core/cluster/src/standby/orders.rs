@@ -1,6 +1,7 @@
 //! Each node's orders, derived from the records.
 
-use super::{moves_of, owner_has_data, tasks};
+use super::{moves_of, newest_versions, owner_has_data, replaced, tasks};
+use crate::keys::for_fetching;
 use crate::moves::{self, next_task};
 use crate::volumes::records;
 use shoal_raft_objects::standby::{Phase, Retirement, StandbyCopy};
@@ -41,6 +42,7 @@ pub(super) fn of_record(state: &State, record: &Standby, node: &NodeId) -> Vec<S
                 .map(|peer| peer.description.images_addr.clone())
                 .unwrap_or_default(),
             tasks: leased.map(|task| task.id.clone()).collect(),
+            versions: newest_versions(record),
             ..order(Duty::Send, copy.map_or(0, |copy| copy.generation))
         });
     }
@@ -65,18 +67,17 @@ pub(super) fn of_record(state: &State, record: &Standby, node: &NodeId) -> Vec<S
     if let Some(copy) = record.copy.as_ref().filter(|copy| copy.node == *node) {
         all.push(StandbyOrder {
             peer: record.owner.clone(),
-            templates: templates(state, record, node),
+            templates: Vec::from_iter(templates(state, record, node).into_iter().map(for_fetching)),
+            replaced: replaced(state, record, copy),
             ..order(duty(state, record, copy), copy.generation)
         });
     }
     let former = record.former.as_ref().filter(|former| former.node == *node);
     all.extend(former.map(|former| order(Duty::Keep, former.generation)));
-    all.extend(
-        record
-            .discarded
-            .get(node)
-            .map(|generation| order(Duty::Discard, *generation)),
-    );
+    all.extend(record.discarded.get(node).map(|generation| StandbyOrder {
+        spares: record.spared.contains(node),
+        ..order(Duty::Discard, *generation)
+    }));
     all
 }
 

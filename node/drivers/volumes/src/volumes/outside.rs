@@ -39,6 +39,7 @@ impl Volumes {
         draft: &Path,
     ) -> Result<()> {
         name::check(name)?;
+        let options = crate::options::of_copy(name, options);
         let path = self.root.join(name);
         let failed = |e| Error::storage("create volume", &path, e);
         DirBuilder::new()

@@ -71,8 +71,10 @@ impl Drop for Staged {
 }
 
 impl Volumes {
+    /// Of `options`, only the size applies.
     pub fn stage(&self, name: &str, options: BTreeMap<String, String>) -> Result<Staged> {
         name::check(name)?;
+        let options = crate::options::of_copy(name, options);
         crate::options::check(name, &options, self.quota.is_some())?;
         let staged = Staged {
             name: name.to_owned(),
@@ -180,6 +182,11 @@ impl Volumes {
                 volume.id = id;
             }
         })
+    }
+
+    /// Durably clears [`Volume::standalone`].
+    pub fn mark_used_by_task(&self, name: &str) -> Result<Volume> {
+        self.update(name, |volume| volume.standalone = false)
     }
 
     fn update(&self, name: &str, change: impl FnOnce(&mut Volume)) -> Result<Volume> {

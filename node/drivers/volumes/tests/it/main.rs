@@ -170,3 +170,28 @@ fn an_empty_volume_is_filled_from_an_image() {
     assert!(!volumes.copy_up(source.as_fd(), "data").expect("not empty"));
     assert!(!data.join("new").exists());
 }
+
+/// Moves and restores stage their volumes, and a promotion adopts its standby copy.
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn copies_take_no_mount_options_from_their_sender() {
+    let root = tempfile::tempdir().unwrap();
+    let volumes = Volumes::open(&root.path().join("volumes")).unwrap();
+    let sent = || {
+        map(&[
+            ("type", "none"),
+            ("o", "bind"),
+            ("device", root.path().to_str().unwrap()),
+        ])
+    };
+    let staged = volumes.stage("moved", sent()).unwrap();
+    volumes.publish(vec![(staged, map(&[]))], None).unwrap();
+    let [data, draft] = [".data", ".draft"].map(|name| volumes.root().join(name));
+    volumes.create_outside("promoted", sent(), &data).unwrap();
+    volumes
+        .adopt("promoted", map(&[]), sent(), None, &data, &draft)
+        .unwrap();
+    for name in ["moved", "promoted"] {
+        assert_eq!(volumes.get(name).unwrap().options, map(&[]), "{name}");
+    }
+}
