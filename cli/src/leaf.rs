@@ -29,6 +29,18 @@ pub struct Session {
     pub root_command: fn() -> Command,
 }
 
+impl Session {
+    /// The client for responses that are printed. Under the name `docker` it uses the API of Docker 28, since scripts
+    /// read fields that later versions removed, such as `NetworkSettings.IPAddress`.
+    pub fn client_for_output(&self) -> Client {
+        let mut client = self.client.clone();
+        if crate::stand_in::is_docker() && crate::settings::env("DOCKER_API_VERSION").is_none() {
+            client.at_most(51);
+        }
+        client
+    }
+}
+
 /// Makes the `run` of a command that works on the local Linux host. On other systems `$function` need not exist.
 macro_rules! linux_only {
     ($function:path) => {

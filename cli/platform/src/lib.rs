@@ -7,6 +7,7 @@ pub mod file;
 pub mod path;
 pub mod program;
 pub mod terminal;
+pub mod time;
 mod user;
 
 #[cfg(unix)]

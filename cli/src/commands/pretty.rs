@@ -1,11 +1,14 @@
 //! `inspect --pretty`: an object as titled rows.
 
+mod docker;
+
 use crate::commands::container::inspect;
 use crate::format::{align_to, binary_size};
 use crate::json::JsonExt;
 use crate::leaf::Session;
 use crate::parse::{on, text};
-use anyhow::{Result, bail};
+use crate::stand_in::is_docker;
+use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use serde_json::Value as Json;
 
@@ -14,14 +17,27 @@ pub type Row = (&'static str, &'static str, fn(&Json) -> String);
 
 /// Prints the named objects: as summaries with `--pretty`, otherwise like any other object.
 pub async fn print(s: &Session, m: &ArgMatches, kind: &'static str, rows: &[Row]) -> Result<u8> {
-    if !on(m, "pretty") {
-        return inspect::print(s, m, &[kind]).await;
-    }
-    if text(m, "format").is_some() {
+    if on(m, "pretty") && text(m, "format").is_some() {
         bail!("--pretty and --format cannot be used together");
     }
+    let config = crate::settings::read().unwrap_or_default();
+    let default = config["serviceInspectFormat"]
+        .as_str()
+        .filter(|_| kind == "service" && is_docker());
+    let format = text(m, "format").or(default).filter(|format| *format != "raw");
     let (objects, code) = inspect::find(s, m, &[kind]).await?;
-    let summaries: Vec<String> = objects.iter().map(|object| summary(object, rows)).collect();
+    if !on(m, "pretty") && format != Some("pretty") {
+        // For these objects, Docker exits with 1 also if the template is invalid.
+        let printed = inspect::print_objects(format, objects).map_err(|error| anyhow!("{error}"));
+        return Ok(code | printed?);
+    }
+    if is_docker() {
+        for (_, object) in &objects {
+            println!("{}", docker::summary(s, kind, object).await);
+        }
+        return Ok(code);
+    }
+    let summaries: Vec<String> = objects.iter().map(|(_, object)| summary(object, rows)).collect();
     print!("{}", summaries.join("\n"));
     Ok(code)
 }

@@ -1,8 +1,8 @@
 //! `shoal secret …` and `shoal config …`, which differ in little more than their names.
 
-use crate::commands::container::{inspect, ls};
+use crate::commands::container::inspect;
 use crate::commands::pretty::{self, Row, plain};
-use crate::format::{Column, Listing, since_now};
+use crate::format::{Column, Listing, lists, since_now};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
@@ -43,7 +43,7 @@ pub fn leaves() -> Vec<Leaf> {
                     Column("CREATED", "CreatedAt"),
                     Column("UPDATED", "UpdatedAt"),
                 ];
-                Box::pin(list_all(s, m, "/secrets", columns))
+                Box::pin(list_all(s, m, "/secrets", &lists::SECRETS, columns))
             },
         },
         Leaf {
@@ -79,7 +79,7 @@ pub fn leaves() -> Vec<Leaf> {
                     Column("CREATED", "CreatedAt"),
                     Column("UPDATED", "UpdatedAt"),
                 ];
-                Box::pin(list_all(s, m, "/configs", columns))
+                Box::pin(list_all(s, m, "/configs", &lists::CONFIGS, columns))
             },
         },
         Leaf {
@@ -131,7 +131,11 @@ async fn create(s: &Session, m: &ArgMatches, path: &str) -> Result<u8> {
         spec["Templating"] = json!({ "Name": driver });
     }
     // Configs have no driver.
-    let driver = m.try_get_one::<String>("driver").ok().flatten();
+    let driver = m
+        .try_get_one::<String>("driver")
+        .ok()
+        .flatten()
+        .filter(|name| !name.is_empty());
     match (driver, text(m, "file")) {
         (Some(driver), None) => spec["Driver"] = json!({ "Name": driver }),
         (Some(_), Some(_)) => bail!("a file cannot be given for a secret with --driver"),
@@ -158,22 +162,27 @@ fn content(source: &str) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-async fn list_all(s: &Session, m: &ArgMatches, path: &str, columns: &[Column]) -> Result<u8> {
+async fn list_all(
+    s: &Session,
+    m: &ArgMatches,
+    path: &str,
+    kind: &lists::List,
+    columns: &[Column],
+) -> Result<u8> {
     let found: Vec<Json> = s.client.get(&filtered(path, &list(m, "filter"))?).await?;
     let age = |time: &Json| format!("{} ago", since_now(time.text()));
-    let mut rows: Vec<Json> = found
+    let rows: Vec<Json> = found
         .iter()
         .map(|one| {
             json!({
                 "ID": one["ID"], "Name": one["Spec"]["Name"],
                 "Driver": one["Spec"]["Driver"]["Name"].text(),
                 "CreatedAt": age(&one["CreatedAt"]), "UpdatedAt": age(&one["UpdatedAt"]),
-                "Labels": ls::labels(&one["Spec"]["Labels"]),
+                "Labels": one["Spec"]["Labels"],
             })
         })
         .collect();
-    rows.sort_by_key(|row| row["Name"].text().to_owned());
-    Listing::show(m, columns, "ID", rows)
+    kind.show(m, columns, rows)
 }
 
 #[cfg(test)]

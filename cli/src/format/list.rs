@@ -1,11 +1,14 @@
 //! Lists as docker prints them: a table with a header, `--format` over rows, `-q` for ids alone.
 
-use super::template::render;
+use super::template::Template;
+use super::template::types::Type;
+use super::text::align_to;
 use crate::json::JsonExt;
 use crate::parse::{many, one, switch};
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use clap::{Arg, ArgMatches, Command};
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
 /// A column of the default table: its header and the row's field it shows.
 #[derive(Clone, Copy)]
@@ -73,115 +76,43 @@ impl Listing<'_> {
     }
 
     pub fn print_as(&self, format: &str) -> Result<()> {
-        match format.strip_prefix("table") {
-            Some(template) => self.table(template.trim()),
-            None => {
-                let format = format.replace("\\t", "\t").replace("\\n", "\n");
-                // A row as a whole is JSON that may stand in a page, as Go writes it.
-                let whole = matches!(format.as_str(), "json" | "{{json .}}");
-                for row in &self.rows {
-                    let text = render(&format, &sorted(row))?;
-                    println!("{}", if whole { escaped(&text) } else { text });
-                }
-                Ok(())
-            }
-        }
-    }
-
-    fn table(&self, template: &str) -> Result<()> {
-        let chosen = if template.is_empty() {
-            self.columns
-                .iter()
-                .map(|c| format!("{{{{.{}}}}}", c.1))
-                .collect::<Vec<_>>()
-                .join("\t")
-        } else {
-            template.replace("\\t", "\t")
-        };
-        // The header is the template over the headers themselves.
-        let header: Map<String, Json> = match self.rows.first() {
-            Some(Json::Object(row)) => row
-                .keys()
-                .map(|k| (k.clone(), Json::from(self.header(k))))
-                .collect(),
-            _ => self
-                .columns
-                .iter()
-                .map(|c| (c.1.to_owned(), Json::from(c.0)))
-                .collect(),
-        };
-        let mut lines = vec![render(&chosen, &Json::Object(header))?];
-        for row in &self.rows {
-            lines.push(render(&chosen, row)?);
-        }
-        print!("{}", align(&lines));
+        print!("{}", self.render(format, &[])?);
         Ok(())
     }
 
-    fn header(&self, field: &str) -> String {
-        self.columns
+    /// `titles` are for fields that the default table lacks.
+    pub(super) fn render(&self, format: &str, titles: &[Column]) -> Result<String> {
+        let table = format.strip_prefix("table").map(str::trim);
+        let source = match table {
+            Some("") => {
+                let cells = self.columns.iter().map(|column| format!("{{{{.{}}}}}", column.1));
+                cells.collect::<Vec<_>>().join("\t")
+            }
+            _ => unescape(table.unwrap_or(format)),
+        };
+        let template = Template::parse(&source)?;
+        let lines = self.rows.iter().map(|row| template.render(Type::Row, row));
+        let mut lines = lines.collect::<Result<Vec<_>>>()?;
+        if table.is_none() {
+            return Ok(lines.into_iter().map(|line| line + "\n").collect());
+        }
+        let titles = titles
             .iter()
-            .find(|c| c.1 == field)
-            .map_or_else(|| spaced_upper(field), |c| c.0.to_owned())
+            .chain(self.columns)
+            .map(|column| (column.1, column.0));
+        lines.insert(0, template.render_header(titles.collect()));
+        Ok(align_to(10, &lines))
     }
 }
 
-/// A row's members by name, as docker prints them.
-fn sorted(row: &Json) -> Json {
-    let mut members: Vec<_> = row.fields().collect();
-    members.sort_by(|a, b| a.0.cmp(b.0));
-    Json::Object(members.into_iter().map(|(k, v)| (k.clone(), v.clone())).collect())
-}
-
-fn escaped(json: &str) -> String {
-    json.replace('&', "\\u0026")
-        .replace('<', "\\u003c")
-        .replace('>', "\\u003e")
-}
-
-/// `CreatedAt` → `CREATED AT`.
-fn spaced_upper(field: &str) -> String {
-    let mut out = String::new();
-    let mut before_lower = false;
-    for c in field.chars() {
-        if c.is_uppercase() && before_lower {
-            out.push(' ');
-        }
-        before_lower = c.is_lowercase();
-        out.extend(c.to_uppercase());
-    }
-    out
-}
-
-/// Tab-separated cells, each column as wide as its widest cell plus three spaces and no narrower than ten, as docker
-/// aligns them.
-fn align(lines: &[String]) -> String {
-    align_to(10, lines)
-}
-
-/// The same with another least width.
-pub fn align_to(least: usize, lines: &[String]) -> String {
-    let cells: Vec<Vec<&str>> = lines.iter().map(|l| l.split('\t').collect()).collect();
-    let mut widths = Vec::new();
-    for row in &cells {
-        for (i, cell) in row.iter().enumerate() {
-            if widths.len() <= i {
-                widths.push(least);
-            }
-            widths[i] = widths[i].max(cell.chars().count() + 3);
-        }
-    }
-    let mut out = String::new();
-    for row in &cells {
-        for (i, cell) in row.iter().enumerate() {
-            out.push_str(cell);
-            if i + 1 < row.len() {
-                out.extend(std::iter::repeat_n(' ', widths[i] - cell.chars().count()));
-            }
-        }
-        out.push('\n');
-    }
-    out
+/// Replaces `\t` and `\n` in the format of a list.
+pub fn unescape(format: &str) -> String {
+    let format = if is_docker() {
+        format.trim_matches(' ')
+    } else {
+        format
+    };
+    format.replace("\\t", "\t").replace("\\n", "\n")
 }
 
 #[cfg(test)]
@@ -189,12 +120,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_align_with_three_spaces() {
-        let lines = ["NAME\tX".to_owned(), "long name\ty".to_owned()];
-        assert_eq!(align(&lines), "NAME        X\nlong name   y\n");
-        assert_eq!(align(&["A\tB".to_owned()]), "A         B\n");
-        assert_eq!(escaped("{\"a\":\"<b>&\"}"), "{\"a\":\"\\u003cb\\u003e\\u0026\"}");
-        assert_eq!(spaced_upper("CreatedAt"), "CREATED AT");
-        assert_eq!(spaced_upper("ID"), "ID");
+    fn an_empty_list_has_a_header_for_any_field() {
+        let listing = Listing {
+            columns: &[Column("CONTAINER ID", "ID")],
+            id: "ID",
+            rows: Vec::new(),
+        };
+        let table = listing.render(r#"table {{.ID}}\t{{.CreatedAt}}\t{{.Label "a.b-c"}}"#, &[]);
+        assert_eq!(table.unwrap(), "CONTAINER ID   CREATED AT   b c\n");
     }
 }

@@ -15,12 +15,13 @@ pub fn short_id(id: &str) -> String {
         .collect()
 }
 
-/// At most `width` characters of the text; a shortened one ends in `…`.
-pub fn ellipsis(text: &str, width: usize) -> String {
-    match text.chars().nth(width) {
-        None => text.to_owned(),
-        Some(_) => text.chars().take(width.saturating_sub(1)).chain(['…']).collect(),
-    }
+/// An image's name without its digest and without Docker Hub's prefix.
+pub fn short_image(image: &str) -> &str {
+    let name = image.split('@').next().unwrap_or(image);
+    let name = name.strip_prefix("docker.io/").unwrap_or(name);
+    name.strip_prefix("library/")
+        .filter(|rest| !rest.contains('/'))
+        .unwrap_or(name)
 }
 
 /// Not `sum`, which gives -0.0 for no items, and that is printed as `-0B`.
@@ -55,20 +56,6 @@ pub fn since_now(text: &str) -> String {
     durations::human(unix_now() - parse_time(text))
 }
 
-/// `2026-11-21 11:05:00 +0000 UTC`, in UTC wherever we are.
-pub fn created_at(unix: i64) -> String {
-    let Ok(at) = OffsetDateTime::from_unix_timestamp(unix) else {
-        return String::new();
-    };
-    let (date, time) = (at.date(), at.time());
-    format!(
-        "{date} {:02}:{:02}:{:02} +0000 UTC",
-        time.hour(),
-        time.minute(),
-        time.second()
-    )
-}
-
 pub fn ago(unix: i64) -> String {
     format!("{} ago", durations::human(unix_now() - unix))
 }
@@ -88,7 +75,6 @@ mod tests {
 
     #[test]
     fn sizes_and_durations() {
-        assert_eq!(created_at(1_700_000_000), "2023-11-14 22:13:20 +0000 UTC");
         assert_eq!(bytes_of("64m").unwrap(), 64 << 20);
         assert_eq!(bytes_of("1.5GB").unwrap(), 3 << 29);
         assert_eq!(bytes_of("512").unwrap(), 512);

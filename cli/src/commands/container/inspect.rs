@@ -1,9 +1,12 @@
 //! `inspect`, for containers and for whatever has the name.
 
 use crate::commands::image::args::{platform, with_query};
-use crate::format::render;
+use crate::format::Template;
+use crate::format::types::{self, Type};
+use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use clap::{ArgMatches, Command};
 use serde_json::Value as Json;
@@ -79,22 +82,42 @@ fn indented(found: &[Json]) -> Result<String> {
     Ok(String::from_utf8(out)?)
 }
 
-/// Members that an object may lack and templates still ask for, as in `{{if .State.Health}}`.
-fn optional(object: &mut Json) {
-    for (part, key) in [
-        ("State", "Health"),
-        ("Config", "Healthcheck"),
-        ("HostConfig", "Init"),
-    ] {
-        if let Some(Json::Object(part)) = object.get_mut(part) {
-            part.entry(key).or_insert(Json::Null);
-        }
+fn template_type(kind: &str) -> Type {
+    match kind {
+        "config" => types::CONFIG,
+        "container" => types::CONTAINER,
+        "image" => types::IMAGE,
+        "network" => types::NETWORK,
+        "node" => types::NODE,
+        "plugin" => types::PLUGIN,
+        "secret" => types::SECRET,
+        "service" => types::SERVICE,
+        "task" => types::TASK,
+        "volume" => types::VOLUME,
+        _ => Type::Any,
     }
 }
 
+async fn get(
+    s: &Session,
+    m: &ArgMatches,
+    kind: &str,
+    name: &str,
+    platform: &[(String, String)],
+) -> Result<Json> {
+    let query = match kind {
+        "container" if on(m, "size") => "?size=1",
+        "network" if on(m, "verbose") => "?verbose=true",
+        "service" if is_docker() => "?insertDefaults=true",
+        _ => "",
+    };
+    let path = with_query(&(path(kind, &segment(name)?) + query), platform);
+    Ok(s.client_for_output().get(&path).await?)
+}
+
 /// Looks each name up among `kinds` in turn. Returns the objects and the exit code, and reports missing names.
-pub async fn find(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<(Vec<Json>, u8)> {
-    let mut found: Vec<Json> = Vec::new();
+pub async fn find(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<(Vec<(Type, Json)>, u8)> {
+    let mut found = Vec::new();
     let mut code = 0;
     if on(m, "verbose") && !kinds.contains(&"network") {
         warn_ignored("verbose", "it applies only to networks");
@@ -104,21 +127,21 @@ pub async fn find(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<(Vec<Js
         Ok(Some(name)) => vec![("platform".to_owned(), platform(name)?)],
         _ => Vec::new(),
     };
-    for name in list(m, "names") {
+    for mut name in list(m, "names") {
+        if kinds == ["node"] && name == "self" {
+            let info: Json = s.client.get("/info").await?;
+            // Outside a swarm, the request for `self` fails with the reason.
+            let id = info["Swarm"]["NodeID"].text();
+            if !id.is_empty() {
+                name = id.to_owned();
+            }
+        }
         let mut missing = None;
         let before = found.len();
         for kind in kinds {
-            let mut at = path(kind, &name);
-            if *kind == "container" && on(m, "size") {
-                at += "?size=1";
-            }
-            if *kind == "network" && on(m, "verbose") {
-                at += "?verbose=true";
-            }
-            at = with_query(&at, &platform);
-            match s.client.get::<Json>(&at).await {
+            match get(s, m, kind, &name, &platform).await {
                 Ok(object) => {
-                    found.push(object);
+                    found.push((template_type(kind), object));
                     break;
                 }
                 Err(e) => missing = Some(e),
@@ -138,19 +161,31 @@ pub async fn find(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<(Vec<Js
 /// Prints the named objects as a JSON list, or the template over each.
 pub async fn print(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<u8> {
     let (found, code) = find(s, m, kinds).await?;
-    print_objects(m, found).map(|()| code)
+    Ok(code | print_objects(text(m, "format"), found)?)
 }
 
-pub fn print_objects(m: &ArgMatches, found: Vec<Json>) -> Result<()> {
-    match text(m, "format") {
-        None => println!("{}", indented(&found)?),
-        Some("json") => println!("{}", serde_json::to_string(&found)?),
-        Some(format) => {
-            for mut object in found {
-                optional(&mut object);
-                println!("{}", render(format, &object)?);
+/// Returns the exit code. An object for which the template fails does not stop the others.
+pub fn print_objects(format: Option<&str>, found: Vec<(Type, Json)>) -> Result<u8> {
+    let Some(template) = Template::of_flag(format.filter(|format| *format != "json"))? else {
+        let objects: Vec<Json> = found.into_iter().map(|(_, object)| object).collect();
+        match format {
+            Some("json") => println!("{}", serde_json::to_string(&objects)?),
+            _ => println!("{}", indented(&objects)?),
+        }
+        return Ok(0);
+    };
+    let mut failures = 0;
+    for (kind, object) in &found {
+        match template.render(*kind, object) {
+            Ok(text) => println!("{text}"),
+            Err(error) => {
+                eprintln!("{}", crate::exit::error_message(&error));
+                failures += 1;
             }
         }
     }
-    Ok(())
+    if failures == found.len() && is_docker() {
+        println!();
+    }
+    Ok(u8::from(failures > 0))
 }

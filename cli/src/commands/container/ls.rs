@@ -1,10 +1,15 @@
 //! `ps`.
 
 use crate::commands::cluster_list;
-use crate::format::{Column, Listing, ago, created_at, ellipsis, human_size_short, short_id};
+use crate::format::types::Type;
+use crate::format::{
+    Column, Listing, Template, ago, created_at, ellipsis, human_size_short, lists, ports, short_id,
+    short_image, unescape,
+};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -33,17 +38,32 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         text(m, "last")
     }
     .unwrap_or_default();
+    let mut format = lists::CONTAINERS.format(m);
+    let sample = rows(&[Json::Null], false, false).remove(0);
+    Template::parse(&unescape(&format))?.check_fields(Type::Row, &sample)?;
+    // Measuring is slow, so it needs the flag or a template that prints the result.
+    let prints_size = format.contains(".Size") || is_docker() && format.replace(' ', "").contains("json.}}");
+    let sized = if given(m, "size") {
+        on(m, "size")
+    } else {
+        prints_size
+    };
+    match text(m, "format") {
+        Some(_) if on(m, "quiet") => warn_ignored("format", "--quiet prints only IDs"),
+        Some("raw") if sized => format += "size: {{.Size}}\n",
+        _ => {}
+    }
     let all = query(
         "/containers/json",
         &[
             ("all", flag(m, "all")),
             ("limit", limit),
-            ("size", flag(m, "size")),
+            ("size", if sized { "1" } else { "" }),
             ("filters", &filters(m)?),
         ],
     );
     let found: Vec<Json> = cluster_list::get(s, &all).await?;
-    let rows = rows(&found, m.get_flag("no-trunc"), on(m, "size"));
+    let rows = rows(&found, m.get_flag("no-trunc"), sized);
     let mut columns = vec![
         Column("CONTAINER ID", "ID"),
         Column("IMAGE", "Image"),
@@ -56,14 +76,15 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     if on(m, "size") {
         columns.push(Column("SIZE", "Size"));
     }
-    Listing::show(m, &columns, "ID", rows)
+    lists::CONTAINERS.show_as(&format, &columns, rows)
 }
 
 /// What `--format` knows of each container; `whole` is uncut, `sized` asked for the whole size too.
 pub fn rows(found: &[Json], whole: bool, sized: bool) -> Vec<Json> {
     let row = |c: &Json| {
         let id = c["Id"].text();
-        let command = c["Command"].text();
+        let command = ellipsis(c["Command"].text(), if whole { usize::MAX } else { 20 });
+        let is_short = is_docker() && !whole;
         let names = c["Names"].texts();
         // Names that linked containers give it are shown with --no-trunc only. One of another node has only NODE/NAME.
         let names = names.map(|n| n.trim_start_matches('/'));
@@ -71,21 +92,22 @@ pub fn rows(found: &[Json], whole: bool, sized: bool) -> Vec<Json> {
         let names = names.filter(|n| all || !n.contains('/'));
         let mounts = || c["Mounts"].items();
         let sources = mounts().filter_map(|x| x["Name"].as_str().or(x["Source"].as_str()));
+        let sources = sources.map(|source| ellipsis(source, if is_short { 15 } else { usize::MAX }));
         let networks = c["NetworkSettings"]["Networks"].as_object();
         json!({
             "ID": if whole { id.to_owned() } else { short_id(id) },
-            "Image": c["Image"],
-            "Command": format!("\"{}\"", if whole { command.to_owned() } else { ellipsis(command, 20) }),
+            "Image": if is_short { image(c) } else { c["Image"].text().to_owned() },
+            "Command": if is_docker() { format!("{command:?}") } else { format!("\"{command}\"") },
             "CreatedAt": created_at(c["Created"].as_i64().unwrap_or(0)),
             "RunningFor": ago(c["Created"].as_i64().unwrap_or(0)),
             "Status": c["Status"],
             "State": c["State"],
-            "Ports": ports(&c["Ports"]),
+            "Ports": ports::of_container(&c["Ports"]),
             "Names": names.collect::<Vec<_>>().join(","),
-            "Labels": labels(&c["Labels"]),
+            "Labels": c["Labels"],
             "Mounts": sources.collect::<Vec<_>>().join(","),
             "Networks": networks.map(|n| n.keys().cloned().collect::<Vec<_>>().join(",")).unwrap_or_default(),
-            "Platform": Json::Null,
+            "Platform": c["ImageManifestDescriptor"]["platform"],
             "LocalVolumes": mounts().filter(|x| x["Driver"] == "local").count().to_string(),
             "Size": size(c, sized),
         })
@@ -107,36 +129,10 @@ fn size(c: &Json, asked: bool) -> String {
     }
 }
 
-pub fn labels(labels: &Json) -> String {
-    let pairs = labels.fields();
-    pairs
-        .map(|(k, v)| format!("{k}={}", v.text()))
-        .collect::<Vec<_>>()
-        .join(",")
-}
-
-fn ports(ports: &Json) -> String {
-    let mut shown: Vec<String> = ports
-        .items()
-        .map(|p| {
-            let (private, kind) = (
-                p["PrivatePort"].as_u64().unwrap_or(0),
-                p["Type"].as_str().unwrap_or("tcp"),
-            );
-            match p["PublicPort"].as_u64() {
-                Some(public) => {
-                    let ip = p["IP"].as_str().unwrap_or("0.0.0.0");
-                    let ip = if ip.contains(':') {
-                        format!("[{ip}]")
-                    } else {
-                        ip.to_owned()
-                    };
-                    format!("{ip}:{public}->{private}/{kind}")
-                }
-                None => format!("{private}/{kind}"),
-            }
-        })
-        .collect();
-    shown.sort();
-    shown.join(", ")
+fn image(container: &Json) -> String {
+    match container["Image"].text() {
+        "" => "<no image>".into(),
+        id if short_id(id) == short_id(container["ImageID"].text()) => short_id(id),
+        name => short_image(name).into(),
+    }
 }

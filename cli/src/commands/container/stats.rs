@@ -1,10 +1,11 @@
 //! `stats`: one sample of each, or a table that follows them.
 
 use crate::commands::cluster_list;
-use crate::format::{Column, Listing, binary_size, human_size_short, short_id};
+use crate::format::{Column, Listing, binary_size, human_size_short, lists, short_id};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use clap::{Arg, ArgMatches};
 use futures_util::future::try_join_all;
@@ -42,7 +43,9 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
     let terminal = std::io::stdout().is_terminal() && text(m, "format").is_none();
     for name in &named {
         // A name that is not there ends the command before the first line.
-        s.client.get::<Json>(&format!("/containers/{name}/json")).await?;
+        s.client
+            .get::<Json>(&format!("/containers/{}/json", segment(name)?))
+            .await?;
     }
     let all = flag(m, "all");
     let listing = query("/containers/json", &[("all", all), ("filters", &filters(m)?)]);
@@ -54,7 +57,10 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
         // Each sample takes a second of measuring: side by side.
         let rows = try_join_all(found.iter().map(|container| async move {
             let reference = container["Id"].text();
-            let path = query(&format!("/containers/{reference}/stats"), &[("stream", "0")]);
+            let path = query(
+                &format!("/containers/{}/stats", segment(reference)?),
+                &[("stream", "0")],
+            );
             let mut sample: Json = match s.client.get(&path).await {
                 Err(error @ (Error::Connect { .. } | Error::Io(_))) => return Err(error),
                 // The container may have been removed.
@@ -67,7 +73,13 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
             ) {
                 sample["name"] = name.clone();
             }
-            Ok(row(reference, &sample, on(m, "no-trunc")))
+            let is_short = is_docker() && container.get("Names").is_some();
+            let shown = if is_short {
+                short_id(reference)
+            } else {
+                reference.to_owned()
+            };
+            Ok(row(&shown, &sample, on(m, "no-trunc")))
         }))
         .await?;
         let columns = &[
@@ -80,15 +92,10 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
             Column("BLOCK I/O", "BlockIO"),
             Column("PIDS", "PIDs"),
         ];
-        let table = Listing {
-            columns,
-            id: "ID",
-            rows,
-        };
         if terminal && !on(m, "no-stream") {
             print!("\x1b[H\x1b[2J");
         }
-        table.print_as(text(m, "format").unwrap_or("table"))?;
+        lists::STATS.show(m, columns, rows)?;
         std::io::stdout().flush()?;
         cluster_list::warn_of(missing.as_deref());
         if on(m, "no-stream") {

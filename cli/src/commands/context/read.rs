@@ -2,11 +2,11 @@
 
 use super::archive;
 use crate::commands::container::inspect::print_objects;
-use crate::format::{Column, Listing};
-use crate::json::JsonExt;
+use crate::format::{Column, lists, types};
 use crate::leaf::Session;
 use crate::parse::{list, required, text};
 use crate::settings::contexts;
+use crate::stand_in::is_docker;
 use anyhow::{Context as _, Result, ensure};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -50,7 +50,7 @@ pub fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("DOCKER ENDPOINT", "DockerEndpoint"),
         Column("ERROR", "Error"),
     ];
-    let is_table = !m.get_flag("quiet") && matches!(text(m, "format"), None | Some("table"));
+    let is_table = lists::CONTEXTS.format(m) == "table";
     let row = |context: &Context, error: &str| {
         let is_current = context.name == s.context;
         let mark = if is_current && is_table { " *" } else { "" };
@@ -70,8 +70,7 @@ pub fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     if all.iter().all(|context| context.name != s.context) {
         rows.push(row(&Context::new(&s.context, "", ""), "context not found"));
     }
-    rows.sort_by_key(|row| row["Name"].text().to_owned());
-    Listing::show(m, COLUMNS, "Name", rows)
+    lists::CONTEXTS.show(m, COLUMNS, rows)
 }
 
 pub fn inspect(s: &Session, m: &ArgMatches) -> Result<u8> {
@@ -92,10 +91,14 @@ pub fn inspect(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
         object["Storage"] =
             json!({"MetadataPath": place(store.meta_folder(name)), "TLSPath": place(store.tls_folder(name))});
-        Ok(object)
+        Ok((types::CONTEXT, object))
     };
-    print_objects(m, names.iter().map(describe).collect::<Result<_>>()?)?;
-    Ok(0)
+    let report = |result: Result<_>| result.inspect_err(|error| eprintln!("{error}")).ok();
+    let found: Vec<_> = match is_docker() {
+        true => names.iter().map(describe).filter_map(report).collect(),
+        false => names.iter().map(describe).collect::<Result<_>>()?,
+    };
+    Ok(u8::from(found.len() < names.len()) | print_objects(text(m, "format"), found)?)
 }
 
 pub fn export(s: &Session, m: &ArgMatches) -> Result<u8> {

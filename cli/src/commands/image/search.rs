@@ -4,6 +4,7 @@ use crate::format::{Column, Listing, ellipsis};
 use crate::json::JsonExt;
 use crate::leaf::Leaf;
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use http::Method;
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, query};
@@ -35,6 +36,8 @@ pub fn leaf() -> Leaf {
                     .json_with(Method::GET, &path, Body::Empty, headers)
                     .await?;
                 let whole = m.get_flag("no-trunc");
+                let is_json = is_docker() && matches!(text(m, "format"), Some("json" | "{{json .}}"));
+                let [yes, no] = if is_json { ["true", "false"] } else { ["[OK]", ""] };
                 let rows = found.iter().map(|hit| {
                     let description = hit["description"].text().replace(['\n', '\r'], " ");
 
@@ -42,7 +45,7 @@ pub fn leaf() -> Leaf {
                         "Name": hit["name"],
                         "Description": if whole { description } else { ellipsis(&description, 45) },
                         "StarCount": hit["star_count"].to_string(),
-                        "IsOfficial": if hit["is_official"] == true { "[OK]" } else { "" },
+                        "IsOfficial": if hit["is_official"] == true { yes } else { no },
                     })
                 });
                 let columns = &[

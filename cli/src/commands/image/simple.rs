@@ -2,10 +2,13 @@
 
 use super::args;
 use crate::commands::container::{inspect, prune};
-use crate::format::{Column, Listing, ago, created_at, human_size, human_size_short, short_id};
+use crate::format::{
+    Column, Listing, ago, created_at, ellipsis, human_size, human_size_short, lists, short_id, times,
+};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use clap::ArgMatches;
 use http::Method;
@@ -25,8 +28,9 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| {
                 Box::pin(async move {
                     let target = args::with_tag(required(m, "target")?);
+                    shoal_node_core_image::Reference::parse(&target)?;
                     let (repo, tag) = target.rsplit_once(':').unwrap_or((&target, "latest"));
-                    let path = format!("/images/{}/tag", required(m, "source")?);
+                    let path = format!("/images/{}/tag", object(m, "source")?);
                     s.client
                         .post(&query(&path, &[("repo", repo), ("tag", tag)]))
                         .await?;
@@ -88,6 +92,9 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| {
                 Box::pin(async move {
                     let warning = match on(m, "all") {
+                        true if is_docker() => {
+                            "This will remove all images without at least one container associated to them."
+                        }
                         true => "This will remove every image that no container uses, tagged or not.",
                         false => "This will remove all dangling images.",
                     };
@@ -97,8 +104,9 @@ pub fn leaves() -> Vec<Leaf> {
                     let mut wanted = list(m, "filter");
                     wanted.push(format!("dangling={}", !on(m, "all")));
                     let report = prune::request(s, "images", &wanted).await?;
-                    for item in report["ImagesDeleted"].items() {
-                        show(item);
+                    match is_docker() {
+                        true => prune::show_deleted(&report, "ImagesDeleted", "Deleted Images:"),
+                        false => report["ImagesDeleted"].items().for_each(show),
                     }
                     println!(
                         "Total reclaimed space: {}",
@@ -124,28 +132,34 @@ async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
 
     let platforms = args::platforms(m, "platforms")?;
     for image in list(m, "names") {
-        let path = query(
-            &format!("/images/{image}"),
-            &[("force", flag(m, "force")), ("noprune", flag(m, "no-prune"))],
-        );
-        let path = args::with_query(&path, &platforms);
-        match s
-            .client
-            .json::<Vec<Json>>(Method::DELETE, &path, Body::Empty)
-            .await
-        {
+        let removed = async {
+            let path = query(
+                &format!("/images/{}", segment(&image)?),
+                &[("force", flag(m, "force")), ("noprune", flag(m, "no-prune"))],
+            );
+            let path = args::with_query(&path, &platforms);
+            s.client
+                .json::<Vec<Json>>(Method::DELETE, &path, Body::Empty)
+                .await
+        };
+        match removed.await {
             Ok(items) => items.iter().for_each(show),
             Err(e) => {
                 eprintln!("{e}");
-                code = 1;
+                code |= u8::from(
+                    !(is_docker() && on(m, "force") && (image.is_empty() || e.status() == Some(404))),
+                );
             }
         }
     }
     Ok(code)
 }
 
+/// Reproducible builds set earlier times than this, 2000-01-01, which say nothing about the age.
+const EARLIEST_BUILD: i64 = 946_684_800;
+
 async fn history(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let path = format!("/images/{}/history", required(m, "name")?);
+    let path = format!("/images/{}/history", object(m, "name")?);
     let path = args::with_query(&path, &args::platforms(m, "platform")?);
     let layers: Vec<Json> = s.client.get(&path).await?;
     let whole = m.get_flag("no-trunc");
@@ -153,16 +167,19 @@ async fn history(s: &Session, m: &ArgMatches) -> Result<u8> {
         .iter()
         .map(|l| {
             let id = l["Id"].text();
+            let created = l["Created"].as_i64().unwrap_or(0);
+            let exact = times::format_unix(created, 0, times::RFC3339);
+            let step = l["CreatedBy"].text().replace('\t', " ");
             let mut row = json!({
                 "ID": if whole || !id.starts_with("sha256:") { id.to_owned() } else { short_id(id) },
-                "CreatedAt": created_at(l["Created"].as_i64().unwrap_or(0)),
-                "CreatedSince": ago(l["Created"].as_i64().unwrap_or(0)),
-                "CreatedBy": l["CreatedBy"].text().chars().take(if whole { usize::MAX } else { 45 }).collect::<String>(),
+                "CreatedAt": if is_docker() { exact.clone() } else { created_at(created) },
+                "CreatedSince": if created > EARLIEST_BUILD { ago(created) } else { "N/A".into() },
+                "CreatedBy": if whole { step } else { ellipsis(&step, 45) },
                 "Size": human_size_short(l["Size"].number()),
                 "Comment": l["Comment"],
             });
             if !on(m, "human") {
-                row["CreatedSince"] = row["CreatedAt"].text().replace(" +0000 UTC", "Z").replace(' ', "T").into();
+                row["CreatedSince"] = exact.into();
                 row["Size"] = l["Size"].to_string().into();
             }
             row
@@ -171,12 +188,16 @@ async fn history(s: &Session, m: &ArgMatches) -> Result<u8> {
     let columns = &[
         Column("IMAGE", "ID"),
         Column(
-            if on(m, "human") { "CREATED" } else { "CREATED AT" },
+            if on(m, "human") || lists::PLAIN.format(m) != "table" {
+                "CREATED"
+            } else {
+                "CREATED AT"
+            },
             "CreatedSince",
         ),
         Column("CREATED BY", "CreatedBy"),
         Column("SIZE", "Size"),
         Column("COMMENT", "Comment"),
     ];
-    Listing::show(m, columns, "ID", rows)
+    lists::PLAIN.show(m, columns, rows)
 }

@@ -8,10 +8,11 @@ mod update;
 
 use crate::commands::container::{inspect, prune};
 use crate::commands::options::{Opt, Takes::*, apply, args, opt};
-use crate::format::{Column, Listing, short_id};
+use crate::format::{Column, Listing, lists, short_id, times};
 use crate::json::JsonExt;
 use crate::leaf::Leaf;
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use serde_json::{Value as Json, json};
 
 pub fn leaves() -> Vec<Leaf> {
@@ -25,25 +26,24 @@ pub fn leaves() -> Vec<Leaf> {
                 Box::pin(async move {
                     let found: Vec<Json> = s.client.get(&filtered("/networks", &list(m, "filter"))?).await?;
                     let whole = m.get_flag("no-trunc");
-                    let mut rows: Vec<Json> = found
+                    let rows: Vec<Json> = found
                         .iter()
                         .map(|n| {
                             let id = n["Id"].text();
                             json!({
                                 "ID": if whole { id.to_owned() } else { short_id(id) }, "Name": n["Name"], "Driver": n["Driver"],
-                                "Scope": n["Scope"], "Internal": n["Internal"].to_string(), "IPv4": n["EnableIPv4"].to_string(), "IPv6": n["EnableIPv6"].to_string(), "CreatedAt": n["Created"].text().replace('T', " ").replace('Z', " +0000 UTC"),
-                                "Labels": crate::commands::container::ls::labels(&n["Labels"]),
+                                "Scope": n["Scope"], "Internal": n["Internal"].to_string(), "IPv4": n["EnableIPv4"].to_string(), "IPv6": n["EnableIPv6"].to_string(),
+                                "CreatedAt": times::go_string(n["Created"].text()), "Labels": n["Labels"],
                             })
                         })
                         .collect();
-                    rows.sort_by_key(|r| r["Name"].text().to_owned());
                     let columns = &[
                         Column("NETWORK ID", "ID"),
                         Column("NAME", "Name"),
                         Column("DRIVER", "Driver"),
                         Column("SCOPE", "Scope"),
                     ];
-                    Listing::show(m, columns, "ID", rows)
+                    lists::NETWORKS.show(m, columns, rows)
                 })
             },
         },
@@ -115,7 +115,7 @@ pub fn leaves() -> Vec<Leaf> {
                 Box::pin(async move {
                     let config = subnets::config(m)?;
                     let mut body = json!({
-                        "Name": required(m, "name")?, "Driver": text(m, "driver"), "Internal": on(m, "internal"),
+                        "Name": required(m, "name")?, "Driver": text(m, "driver").unwrap_or_default(), "Internal": on(m, "internal"),
                         "Attachable": on(m, "attachable"), "Labels": pairs(&list(m, "label")), "Options": pairs(&list(m, "opt")),
                         "IPAM": {"Driver": text(m, "ipam-driver"), "Options": pairs(&list(m, "ipam-opt")), "Config": config},
                         "Ingress": on(m, "ingress"), "ConfigOnly": on(m, "config-only"),
@@ -166,8 +166,12 @@ pub fn leaves() -> Vec<Leaf> {
                         return Ok(0);
                     }
                     let report = prune::request(s, "networks", &list(m, "filter")).await?;
-                    let gone = report["NetworksDeleted"].texts();
-                    gone.for_each(|n| println!("{n}"));
+                    match is_docker() {
+                        true => prune::show_deleted(&report, "NetworksDeleted", "Deleted Networks:"),
+                        false => report["NetworksDeleted"]
+                            .texts()
+                            .for_each(|name| println!("{name}")),
+                    }
                     Ok(0)
                 })
             },
@@ -203,20 +207,28 @@ fn connect() -> Leaf {
             Box::pin(async move {
                 let mut endpoint = json!({});
                 apply(m, ENDPOINT, &mut endpoint)?;
+                if let Some(Json::Array(aliases)) = endpoint.get_mut("Aliases") {
+                    aliases.retain(|alias| !alias.text().is_empty());
+                }
                 let mut options: Vec<String> = Vec::new();
                 for record in list(m, "driver-opt") {
                     // Without quotes a comma belongs to the value, as in earlier releases.
-                    options.extend(if record.starts_with('"') {
+                    options.extend(if is_docker() || record.starts_with('"') {
                         super::values::csv(&record)?
                     } else {
                         vec![record]
                     });
                 }
+                options.retain(|option| !option.is_empty());
+                anyhow::ensure!(
+                    !is_docker() || options.iter().all(|option| option.contains('=')),
+                    "invalid --driver-opt: use KEY=VALUE"
+                );
                 if !options.is_empty() {
                     endpoint["DriverOpts"] = Json::Object(pairs(&options));
                 }
                 let body = json!({"Container": required(m, "container")?, "EndpointConfig": endpoint});
-                let path = format!("/networks/{}/connect", required(m, "name")?);
+                let path = format!("/networks/{}/connect", object(m, "name")?);
                 s.client.post_json(&path, &body).await?;
                 Ok(0)
             })
@@ -237,7 +249,7 @@ fn disconnect() -> Leaf {
         run: |s, m| {
             Box::pin(async move {
                 let body = json!({"Container": required(m, "container")?, "Force": on(m, "force")});
-                let path = format!("/networks/{}/disconnect", required(m, "name")?);
+                let path = format!("/networks/{}/disconnect", object(m, "name")?);
                 s.client.post_json(&path, &body).await?;
                 Ok(0)
             })

@@ -8,10 +8,11 @@ use crate::commands::container::inspect;
 use crate::commands::pretty;
 use crate::commands::service::tasks;
 use crate::commands::shared_args;
-use crate::format::{Column, Listing, lower_title, unix_now};
+use crate::format::{Column, Listing, lists, lower_title, unix_now};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use api::change;
 use clap::{Arg, ArgMatches};
@@ -51,14 +52,28 @@ pub fn leaves() -> Vec<Leaf> {
                         nodes.push("self".into());
                     }
                     let mut wanted = list(m, "filter");
+                    let (filters, mut code) = (wanted.len(), 0);
                     for node in nodes {
-                        let id = match node.as_str() {
-                            "self" => s.client.get::<Json>("/info").await?["Swarm"]["NodeID"].take(),
-                            _ => s.client.get::<Json>(&format!("/nodes/{node}")).await?["ID"].take(),
-                        };
-                        wanted.push(format!("node={}", id.text()));
+                        let id: Result<String> = async {
+                            if node == "self" {
+                                return api::resolve_self(s, &node).await;
+                            }
+                            let found: Json = s.client.get(&format!("/nodes/{}", segment(&node)?)).await?;
+                            Ok(found["ID"].text().to_owned())
+                        }
+                        .await;
+                        match id {
+                            Ok(id) => wanted.push(format!("node={id}")),
+                            Err(error) => {
+                                eprintln!("{error}");
+                                code = 1;
+                            }
+                        }
                     }
-                    tasks::print(s, m, &wanted).await
+                    if wanted.len() > filters {
+                        code |= tasks::print(s, m, &wanted).await?;
+                    }
+                    Ok(code)
                 })
             },
         },
@@ -76,6 +91,16 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| {
                 Box::pin(async move {
                     let id = required(m, "name")?;
+                    if is_docker() && given(m, "label-rm") {
+                        let node: Json = s.client.get(&format!("/nodes/{}", segment(id)?)).await?;
+                        let added = pairs(&list(m, "label-add"));
+                        for key in list(m, "label-rm") {
+                            anyhow::ensure!(
+                                node["Spec"]["Labels"][&key].is_string() || added.contains_key(&key),
+                                "the node {id} has no label {key:?}"
+                            );
+                        }
+                    }
                     change(s, id, |spec| {
                         if let Some(availability) = text(m, "availability") {
                             spec["Availability"] = json!(availability);
@@ -129,13 +154,18 @@ fn role(
 
 async fn set_role(s: &Session, m: &ArgMatches, role: &str, done: &str) -> Result<u8> {
     for id in list(m, "names") {
-        let node: Json = s.client.get(&format!("/nodes/{id}")).await?;
+        let node: Json = s.client.get(&format!("/nodes/{}", segment(&id)?)).await?;
         if node["Spec"]["Role"] == role {
+            let id = if is_docker() { node["ID"].text() } else { &id };
             println!("Node {id} is already a {role}.");
             continue;
         }
         change(s, &id, |spec| spec["Role"] = json!(role)).await?;
-        println!("Node {id} {done}.");
+        match role {
+            "manager" if is_docker() => println!("Node {id} {done} in the swarm."),
+            _ if is_docker() => println!("Manager {id} {done}."),
+            _ => println!("Node {id} {done}."),
+        }
     }
     Ok(0)
 }
@@ -152,16 +182,23 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             let reachability = n["ManagerStatus"]["Reachability"].text();
             let title = |v: &Json| lower_title(v.text());
             json!({
-                "ID": id, "Self": id == mine, "Star": if id == mine { format!("{id} *") } else { format!("{id}  ") },
-                "Hostname": n["Description"]["Hostname"], "Status": title(&n["Status"]["State"]),
+                "ID": id, "Self": id == mine,
+                "Hostname": n["Description"]["Hostname"].text(), "Status": title(&n["Status"]["State"]),
                 "Availability": title(&n["Spec"]["Availability"]),
                 "ManagerStatus": if leader { "Leader".to_owned() } else { lower_title(reachability) },
-                "EngineVersion": n["Description"]["Engine"]["EngineVersion"], "TLSStatus": "Ready",
+                "EngineVersion": n["Description"]["Engine"]["EngineVersion"].text(),
+                "TLSStatus": tls_status(&n["Description"]["TLSInfo"], &info["Swarm"]["Cluster"]["TLSInfo"]),
                 "Conditions": summary::conditions(n, unix_now()),
             })
         })
         .collect();
-    rows.sort_by_key(|r| r["Hostname"].text().to_owned());
+    let format = lists::NODES.format(m);
+    if !is_docker() || format.trim() == "table" {
+        for row in &mut rows {
+            let mark = if row["Self"] == true { '*' } else { ' ' };
+            row["Star"] = format!("{} {mark}", row["ID"].text()).into();
+        }
+    }
     let mut columns = vec![
         Column("ID", "Star"),
         Column("HOSTNAME", "Hostname"),
@@ -173,5 +210,13 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     if rows.iter().any(|row| row["Conditions"] != "") {
         columns.push(Column("CONDITIONS", "Conditions"));
     }
-    Listing::show(m, &columns, "ID", rows)
+    lists::NODES.show_as(&format, &columns, rows)
+}
+
+fn tls_status(node: &Json, cluster: &Json) -> &'static str {
+    match node == cluster {
+        _ if node["TrustRoot"].is_null() || cluster["TrustRoot"].is_null() => "Unknown",
+        true => "Ready",
+        false => "Needs Rotation",
+    }
 }

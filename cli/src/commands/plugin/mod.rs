@@ -6,9 +6,10 @@ mod privileges;
 mod publish;
 
 use crate::commands::container::inspect;
-use crate::format::{Column, Listing, short_id};
+use crate::format::{Column, Listing, ellipsis, lists, short_id};
 use crate::leaf::Leaf;
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use clap::Arg;
 use serde_json::{Value as Json, json};
 use shoal_api_client::query;
@@ -34,9 +35,18 @@ pub fn leaves() -> Vec<Leaf> {
                     let whole = m.get_flag("no-trunc");
                     let row = |p: &Json| {
                         let id = p["Id"].as_str().unwrap_or_default();
+                        let about = p["Config"]["Description"]
+                            .as_str()
+                            .unwrap_or_default()
+                            .replace(['\n', '\r'], "");
+                        let about = if whole || !is_docker() {
+                            about
+                        } else {
+                            ellipsis(&about, 45)
+                        };
                         json!({
                             "ID": if whole { id.to_owned() } else { short_id(id) },
-                            "Name": p["Name"], "Description": p["Config"]["Description"],
+                            "Name": p["Name"], "Description": about,
                             "Enabled": p["Enabled"], "PluginReference": p["PluginReference"],
                         })
                     };
@@ -46,13 +56,7 @@ pub fn leaves() -> Vec<Leaf> {
                         Column("DESCRIPTION", "Description"),
                         Column("ENABLED", "Enabled"),
                     ];
-                    Listing {
-                        columns,
-                        id: "ID",
-                        rows: found.iter().map(row).collect(),
-                    }
-                    .print(m)?;
-                    Ok(0)
+                    lists::PLUGINS.show(m, columns, found.iter().map(row).collect())
                 })
             },
         },
@@ -81,7 +85,7 @@ pub fn leaves() -> Vec<Leaf> {
                     }
                     let force = if on(m, "force") { "1" } else { "" };
                     each(&list(m, "names"), |name| async move {
-                        let path = query(&format!("/plugins/{name}"), &[("force", force)]);
+                        let path = query(&format!("/plugins/{}", segment(name)?), &[("force", force)]);
                         s.client.delete(&path).await
                     })
                     .await
@@ -100,7 +104,7 @@ pub fn leaves() -> Vec<Leaf> {
                 Box::pin(async move {
                     each(&list(m, "names"), |name| async move {
                         let path = query(
-                            &format!("/plugins/{name}/enable"),
+                            &format!("/plugins/{}/enable", segment(name)?),
                             &[("timeout", text(m, "timeout").unwrap_or_default())],
                         );
                         s.client.post(&path).await
@@ -120,7 +124,10 @@ pub fn leaves() -> Vec<Leaf> {
                 Box::pin(async move {
                     let force = if on(m, "force") { "1" } else { "" };
                     each(&list(m, "names"), |name| async move {
-                        let path = query(&format!("/plugins/{name}/disable"), &[("force", force)]);
+                        let path = query(
+                            &format!("/plugins/{}/disable", segment(name)?),
+                            &[("force", force)],
+                        );
                         s.client.post(&path).await
                     })
                     .await

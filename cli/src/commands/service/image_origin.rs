@@ -1,6 +1,7 @@
 //! The image that a service's tag was resolved to and its origin, in words.
 
-use crate::format::short_id;
+use crate::format::{short_id, short_image};
+use crate::stand_in::is_docker;
 use serde_json::Value as Json;
 use shoal_api_types::swarm::ResolvedImage;
 
@@ -28,7 +29,13 @@ pub fn describe(image: &ResolvedImage, whole: bool) -> String {
 
 /// The column IMAGE: a name without its digest, or an id, short unless `whole`.
 pub fn column(image: &str, whole: bool) -> String {
+    let has_tag = short_image(image)
+        .rsplit('/')
+        .next()
+        .is_some_and(|name| name.contains(':'));
     match image.starts_with("sha256:") && !whole {
+        // Docker shortens only a name with a tag.
+        _ if is_docker() => if has_tag { short_image(image) } else { image }.to_owned(),
         true => short_id(image),
         false => image.split('@').next().unwrap_or_default().to_owned(),
     }

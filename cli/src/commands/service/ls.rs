@@ -1,9 +1,10 @@
 //! `service ls`.
 
-use crate::format::{Column, Listing, short_id};
+use crate::format::{Column, Listing, lists, ports, short_id};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -42,7 +43,7 @@ pub async fn print(s: &Session, m: &ArgMatches, scope: &[String]) -> Result<u8> 
             ],
         ))
         .await?;
-    let mut rows: Vec<Json> = services
+    let rows: Vec<Json> = services
         .iter()
         .map(|x| {
             let kind = mode_name(&x["Spec"]["Mode"]);
@@ -52,26 +53,22 @@ pub async fn print(s: &Session, m: &ArgMatches, scope: &[String]) -> Result<u8> 
             };
             let status = &x["ServiceStatus"];
             let count = |key: &str| status[key].as_u64().unwrap_or(0);
-            let ports: Vec<String> = x["Endpoint"]["Ports"]
-                .items()
-                .filter(|p| p["PublishMode"] != "host")
-                .map(super::tasks::published_port)
-                .collect();
             let image = x["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].text();
             let is_scheduled = !x["Spec"]["Labels"][shoal_node_core_schedule::cron::LABEL].is_null();
             let remark = match is_scheduled {
-                _ if x["Stopped"] == true => " (stopped)",
-                true => " (scheduled)",
-                false => "",
+                _ if is_docker() => docker_remark(x),
+                _ if x["Stopped"] == true => " (stopped)".into(),
+                true => " (scheduled)".into(),
+                false => String::new(),
             };
             json!({
                 "ID": id, "Name": x["Spec"]["Name"], "Mode": kind,
                 "Replicas": format!("{}/{}{remark}", count("RunningTasks"), count("DesiredTasks")),
-                "Image": super::image_origin::column(image, m.get_flag("no-trunc") || m.contains_id("format")), "Ports": ports.join(","),
+                "Image": super::image_origin::column(image, m.get_flag("no-trunc") || m.contains_id("format")),
+                "Ports": ports::of_service(&x["Endpoint"]["Ports"]),
             })
         })
         .collect();
-    rows.sort_by_key(|r| r["Name"].text().to_owned());
     let columns = &[
         Column("ID", "ID"),
         Column("NAME", "Name"),
@@ -80,5 +77,21 @@ pub async fn print(s: &Session, m: &ArgMatches, scope: &[String]) -> Result<u8> 
         Column("IMAGE", "Image"),
         Column("PORTS", "Ports"),
     ];
-    Listing::show(m, columns, "ID", rows)
+    lists::SERVICES.show(m, columns, rows)
+}
+
+/// The text that Docker prints after the numbers of replicas.
+fn docker_remark(service: &Json) -> String {
+    let (spec, status) = (&service["Spec"], &service["ServiceStatus"]);
+    let completed = status["CompletedTasks"].number();
+    let total = match (
+        mode_name(&spec["Mode"]),
+        spec["TaskTemplate"]["Placement"]["MaxReplicas"].as_u64(),
+    ) {
+        ("replicated job", _) => spec["Mode"]["ReplicatedJob"]["TotalCompletions"].number(),
+        ("global job", _) => status["DesiredTasks"].number() + completed,
+        ("replicated", Some(limit @ 1..)) => return format!(" (max {limit} per node)"),
+        _ => return String::new(),
+    };
+    format!(" ({completed}/{total} completed)")
 }

@@ -4,10 +4,11 @@ use super::lock::Lock;
 use super::{api, changes, project};
 use crate::commands::service::{ls, tasks};
 use crate::exit::error_message;
-use crate::format::{Column, Listing};
+use crate::format::{Column, lists};
 use crate::json::JsonExt;
 use crate::leaf::Session;
 use crate::parse::{list, on};
+use crate::stand_in::is_docker;
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -54,17 +55,28 @@ pub async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("REPLICAS", "Replicas"),
         Column("UPDATES", "Updates"),
     ];
-    Listing::show(m, &columns, "Name", stacks.into_iter().map(row).collect())
+    lists::STACKS.show(m, &columns, stacks.into_iter().map(row).collect())
 }
 
 pub async fn ps(s: &Session, m: &ArgMatches) -> Result<u8> {
     let stack = project::stack_name(m)?;
-    api::services(s, &stack).await?;
-    tasks::print(s, m, &[list(m, "filter"), vec![api::filter(&stack)]].concat()).await
+    let wanted = [list(m, "filter"), vec![api::filter(&stack)]].concat();
+    if is_docker() {
+        // Scripts repeat this command until it fails, to wait for the tasks of a removed stack.
+        let found: Vec<Json> = s.client.get(&crate::parse::filtered("/tasks", &wanted)?).await?;
+        ensure!(!found.is_empty(), "nothing found in stack: {stack}");
+    } else {
+        api::services(s, &stack).await?;
+    }
+    tasks::print(s, m, &wanted).await
 }
 
 pub async fn services(s: &Session, m: &ArgMatches) -> Result<u8> {
     let stack = project::stack_name(m)?;
+    if is_docker() && !stack.is_empty() && api::objects::<Json>(s, "/services", &stack).await?.is_empty() {
+        eprintln!("Nothing found in stack: {stack}");
+        return Ok(0);
+    }
     api::services(s, &stack).await?;
     ls::print(s, m, &[api::filter(&stack)]).await
 }
@@ -72,6 +84,7 @@ pub async fn services(s: &Session, m: &ArgMatches) -> Result<u8> {
 pub async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
     let mut status = 0;
     for stack in list(m, "names") {
+        ensure!(!stack.trim().is_empty(), "the stack's name is empty");
         let lock = Lock::take(s, m, &stack, "rm").await?;
         status |= lock.during(remove_stack(s, m, &stack)).await?;
     }

@@ -2,11 +2,13 @@
 
 use crate::commands::container::ls;
 use crate::format::{
-    Column, Listing, ago, created_at, human_size, human_size_short, render, short_id, total_size,
+    Column, Listing, Template, ago, created_at, human_size, human_size_short, lists, short_id, times,
+    total_size, types, unescape,
 };
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -34,12 +36,16 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
     let list_of = |key: &str| usage[key].as_array().cloned().unwrap_or_default();
     let sum = |items: &[Json], size: &dyn Fn(&Json) -> f64| total_size(items.iter().map(size));
     if on(m, "verbose") {
-        return verbose(&usage, text(m, "format"), m.get_flag("no-trunc"));
+        return verbose(
+            &usage,
+            text(m, "format").filter(|format| *format != "table"),
+            m.get_flag("no-trunc"),
+        );
     }
     let (images, containers, volumes) = (list_of("Images"), list_of("Containers"), list_of("Volumes"));
     let image_used = |i: &Json| i["Containers"].as_i64().unwrap_or(0) > 0;
     let image_size = |i: &Json| i["Size"].number();
-    let running = |c: &Json| c["State"] == "running";
+    let running = |c: &Json| matches!(c["State"].text(), "running" | "paused" | "restarting");
     let written = |c: &Json| c["SizeRw"].number();
     let in_use = |v: &Json| v["UsageData"]["RefCount"].as_i64().unwrap_or(0) > 0;
     let volume_size = |v: &Json| v["UsageData"]["Size"].number().max(0.0);
@@ -93,13 +99,8 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("SIZE", "Size"),
         Column("RECLAIMABLE", "Reclaimable"),
     ];
-    Listing {
-        columns,
-        id: "Type",
-        rows,
-    }
-    .print(m)?;
-    if text(m, "format").is_none() {
+    lists::DISK_USAGE.show(m, columns, rows)?;
+    if !is_docker() && text(m, "format").is_none() {
         // What goes by itself, where something does.
         let info: Json = s.client.get("/info").await?;
         let status = info["DriverStatus"].as_array().cloned().unwrap_or_default();
@@ -133,7 +134,14 @@ fn verbose(usage: &Json, format: Option<&str>, no_trunc: bool) -> Result<u8> {
     if let Some(format) = format {
         let all =
             json!({"Images": images, "Containers": containers, "Volumes": volumes, "BuildCache": caches});
-        println!("{}", render(format, &all)?);
+        let render = |format: &str| Template::parse(format)?.render(types::DISK_USAGE, &all);
+        match is_docker() {
+            true => print!(
+                "{}",
+                render(&unescape(format.strip_prefix("table").unwrap_or(format)))?
+            ),
+            false => println!("{}", render(format)?),
+        }
         return Ok(0);
     }
     let table = |title: &str, columns: &[Column], rows: Vec<Json>| {
@@ -206,13 +214,21 @@ fn image_row(image: &Json, whole: bool) -> Json {
 fn cache_row(cache: &Json, whole: bool) -> Json {
     let id = cache["ID"].text();
     let used = if cache["InUse"] == true { "*" } else { "" };
+    let parents: Vec<&str> = cache[" Parents"]
+        .texts()
+        .chain(cache["Parents"].texts())
+        .collect();
+    let time = |key: &str| match is_docker() {
+        true => times::go_string(cache[key].text()).into(),
+        false => cache[key].clone(),
+    };
     let since = |key: &str| seconds(&cache[key]).map(ago).unwrap_or_default();
     json!({
         "ID": if whole { id.to_owned() } else { short_id(id) } + used,
-        "Parent": cache[" Parents"][0], "CacheType": cache["Type"], "Description": cache["Description"],
+        "Parent": parents.join(", "), "CacheType": cache["Type"], "Description": cache["Description"],
         "Size": human_size_short(cache["Size"].number()),
         "CreatedSince": since("CreatedAt"), "LastUsedSince": since("LastUsedAt"),
-        "CreatedAt": cache["CreatedAt"], "LastUsedAt": cache["LastUsedAt"],
+        "CreatedAt": time("CreatedAt"), "LastUsedAt": time("LastUsedAt"),
         "UsageCount": cache["UsageCount"].to_string(),
         "InUse": cache["InUse"].to_string(), "Shared": cache["Shared"].to_string(),
     })
@@ -228,7 +244,7 @@ fn volume_row(volume: &Json) -> Json {
     let used = &volume["UsageData"];
     json!({
         "Name": volume["Name"], "Driver": volume["Driver"], "Scope": volume["Scope"], "Mountpoint": volume["Mountpoint"],
-        "Labels": ls::labels(&volume["Labels"]), "Availability": "N/A", "Group": "N/A", "Status": "N/A",
+        "Labels": volume["Labels"], "Availability": "N/A", "Group": "N/A", "Status": "N/A",
         "Links": used["RefCount"].as_i64().unwrap_or(0).max(0).to_string(),
         "Size": human_size(used["Size"].number().max(0.0)),
     })

@@ -1,12 +1,14 @@
 //! `info`.
 
-use crate::format::{binary_size, lower_title, render};
+use crate::format::{Template, binary_size, lower_title, types};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::Result;
 use clap::ArgMatches;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
+use shoal_api_types::durations;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -19,10 +21,28 @@ pub fn leaf() -> Leaf {
 }
 
 async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let info: Json = s.client.get("/info").await?;
-    if let Some(format) = text(m, "format") {
-        println!("{}", render(format, &info)?);
-        return Ok(0);
+    let template = Template::of_flag(text(m, "format"))?;
+    let mut info: Json = s.client_for_output().get("/info").await?;
+    if let Some(template) = template {
+        let mut client = super::version::describe_client(s);
+        client["Debug"] = json!(false);
+        // This starts every plugin, which templates about the daemon need not wait for.
+        let format = text(m, "format").unwrap_or_default().replace(' ', "");
+        if format == "json"
+            || ["ClientInfo", "json.}}", ".|json"]
+                .iter()
+                .any(|part| format.contains(part))
+        {
+            client["Plugins"] = crate::plugins::describe_all().into();
+        }
+        if let Some(info) = info.as_object_mut() {
+            info.insert("ClientInfo".into(), client);
+        }
+        let text = template.render(types::INFO, &info);
+        if text.is_ok() || is_docker() {
+            println!("{}", text.as_deref().unwrap_or_default());
+        }
+        return text.map(|_| 0);
     }
     let show = |fields: &[(&str, &str)]| {
         for (title, key) in fields {
@@ -33,9 +53,22 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
     };
     println!(
-        "Client:\n Version:    {}\n Debug Mode: false\n\nServer:",
-        env!("CARGO_PKG_VERSION")
+        "Client:\n Version:    {}\n Context:    {}\n Debug Mode: false",
+        env!("CARGO_PKG_VERSION"),
+        s.context
     );
+    if is_docker() {
+        let plugins = crate::plugins::describe_all()
+            .into_iter()
+            .filter(|plugin| plugin["Err"].is_null());
+        let describe = |plugin: Json| {
+            let [name, about, vendor, version, path] =
+                ["Name", "ShortDescription", "Vendor", "Version", "Path"].map(|key| plugin[key].text());
+            format!("{name}: {about} ({vendor})\n    Version:  {version}\n    Path:     {path}")
+        };
+        print_list("Plugins", plugins.map(describe));
+    }
+    println!("\nServer:");
     show(&[
         ("Containers", "Containers"),
         (" Running", "ContainersRunning"),
@@ -61,6 +94,11 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
     }
     print_list("CDI spec directories", info["CDISpecDirs"].texts());
+    let device = |device: &Json| format!("{}: {}", device["Source"].text(), device["ID"].text());
+    print_list(
+        "Discovered Devices",
+        info["DiscoveredDevices"].items().map(device),
+    );
     let swarm = &info["Swarm"];
     println!(
         " Swarm: {}",
@@ -78,6 +116,9 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
         if swarm["ControlAvailable"] == true {
             println!("  Managers: {}\n  Nodes: {}", swarm["Managers"], swarm["Nodes"]);
+        }
+        if is_docker() && swarm["Cluster"].is_object() {
+            print_cluster(&swarm["Cluster"]);
         }
         println!("  Node Address: {}", swarm["NodeAddr"].text());
         println!("  Manager Addresses:");
@@ -151,7 +192,10 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
     );
     print_list("Registry Mirrors", registry["Mirrors"].texts());
     show(&[("Live Restore Enabled", "LiveRestoreEnabled")]);
-    if let Some(driver) = info["FirewallBackend"]["Driver"].as_str() {
+    if let Some(driver) = info["FirewallBackend"]["Driver"]
+        .as_str()
+        .filter(|_| !is_docker())
+    {
         println!(" Firewall Backend: {driver}");
     }
     let pool = |pool: &Json| format!(" Base: {}, Size: {}", pool["Base"].text(), pool["Size"]);
@@ -162,6 +206,26 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
     println!();
     print_warnings(&info, "");
     Ok(0)
+}
+
+#[rustfmt::skip]
+fn print_cluster(cluster: &Json) {
+    if cluster["DefaultAddrPool"].is_array() {
+        let pools: String = cluster["DefaultAddrPool"].texts().flat_map(|pool| [pool, "  "]).collect();
+        println!("  Default Address Pool: {pools}\n  SubnetSize: {}", cluster["SubnetSize"]);
+    }
+    let (spec, raft) = (&cluster["Spec"], &cluster["Spec"]["Raft"]);
+    let duration = |nanos: &Json| durations::human(nanos.as_i64().unwrap_or(0) / 1_000_000_000);
+    println!("  Data Path Port: {}", cluster["DataPathPort"]);
+    println!("  Orchestration:\n   Task History Retention Limit: {}", spec["Orchestration"]["TaskHistoryRetentionLimit"].number());
+    println!("  Raft:\n   Snapshot Interval: {}", raft["SnapshotInterval"].number());
+    println!("   Number of Old Snapshots to Retain: {}", raft["KeepOldSnapshots"].number());
+    println!("   Heartbeat Tick: {}\n   Election Tick: {}", raft["HeartbeatTick"], raft["ElectionTick"]);
+    println!("  Dispatcher:\n   Heartbeat Period: {}", duration(&spec["Dispatcher"]["HeartbeatPeriod"]));
+    println!("  CA Configuration:\n   Expiry Duration: {}", duration(&spec["CAConfig"]["NodeCertExpiry"]));
+    println!("   Force Rotate: {}", spec["CAConfig"]["ForceRotate"].number());
+    println!("  Autolock Managers: {}", spec["EncryptionConfig"]["AutoLockManagers"]);
+    println!("  Root Rotation In Progress: {}", cluster["RootRotationInProgress"]);
 }
 
 /// Prints nothing for an empty list.

@@ -6,15 +6,14 @@ pub(super) mod records;
 mod writers;
 
 use crate::commands::cluster_list;
-use crate::commands::container::{inspect, ls, prune};
-use crate::format::{Column, Listing};
+use crate::commands::container::{inspect, prune};
+use crate::format::{Column, Listing, lists};
 use crate::json::JsonExt;
 use crate::leaf::Leaf;
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use clap::Arg;
-use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::query;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -70,12 +69,12 @@ pub fn leaves() -> Vec<Leaf> {
                         .map(|v| {
                             json!({
                                 "Name": v["Name"], "Driver": v["Driver"], "Scope": v["Scope"], "Mountpoint": v["Mountpoint"],
-                                "Labels": ls::labels(&v["Labels"]), "Availability": "N/A", "Group": "N/A", "Links": "N/A", "Size": "N/A", "Status": "N/A",
+                                "Labels": v["Labels"], "Availability": "N/A", "Group": "N/A", "Links": "N/A", "Size": "N/A", "Status": "N/A",
                             })
                         })
                         .collect();
                     let columns = &[Column("DRIVER", "Driver"), Column("VOLUME NAME", "Name")];
-                    Listing::show(m, columns, "Name", rows)
+                    lists::VOLUMES.show(m, columns, rows)
                 })
             },
         },
@@ -93,10 +92,7 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 names(c, "VOLUME").arg(switch("force", "Do not fail if a volume does not exist").short('f'))
             },
-            run: |s, m| {
-                let path = |name: &str| query(&format!("/volumes/{name}"), &[("force", flag(m, "force"))]);
-                Box::pin(each_path(s, m, Method::DELETE, path))
-            },
+            run: |s, m| Box::pin(records::remove(s, m)),
         },
         Leaf {
             path: &["volume", "prune"],
@@ -114,6 +110,9 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| {
                 Box::pin(async move {
                     let warning = match on(m, "all") {
+                        true if is_docker() => {
+                            "This will remove all local volumes not used by at least one container."
+                        }
                         true => {
                             "This will remove every local volume that no container or service uses, named or not."
                         }
@@ -130,7 +129,7 @@ pub fn leaves() -> Vec<Leaf> {
                     }
                     let report = prune::request(s, "volumes", &wanted).await?;
                     for name in report["VolumesKept"].texts() {
-                        eprintln!("Kept {name}: a service needs it");
+                        eprintln!("Kept {name}: a service may need it");
                     }
                     prune::show(&report, "VolumesDeleted", "Deleted Volumes:");
                     Ok(0)
