@@ -152,13 +152,14 @@ async fn serve_with(
         points: points.clone(),
         cluster_access: config.cluster_access,
     });
+    let standby = Arc::new(standby);
     let proxies = proxies(config);
     let outbound = Proxies::new(&proxies.http, &proxies.https, &proxies.no)?;
     let swarm = Swarm::open(SwarmConfig {
         dir: config.data_root.join("swarm"),
         users_file: config.data_root.join("users.json"),
         executor: runner,
-        standby: Some(Arc::new(standby)),
+        standby: Some(standby.clone()),
         ingress: Some(Arc::new(ingress.clone())),
         events: Arc::new(SwarmEvents(engine.events.clone())),
         images: Arc::new(offered.with_build_cache(&builder, trust)),
@@ -270,13 +271,17 @@ async fn serve_with(
         }
     }
     engine.shutdown().await;
+    let stops_containers = host_stops || !engine.system.live().live_restore;
+    if stops_containers {
+        systemd_notify::extend_timeout(StandbyService::LAST_POINTS_TIMEOUT + PLUGINS_STOP_TIMEOUT);
+        standby.send_last_points().await;
+    }
     serving.wait().await;
-    let stops_plugins = host_stops || !engine.system.live().live_restore;
-    if stops_plugins && plugins.has_managed() {
+    if stops_containers && plugins.has_managed() {
         systemd_notify::extend_timeout(PLUGINS_STOP_TIMEOUT);
         engine.finish_plugin_calls().await;
     }
-    managed.shutdown(stops_plugins).await;
+    managed.shutdown(stops_containers).await;
     done.cancel();
     tracing::info!("daemon shutdown complete");
     Ok(())

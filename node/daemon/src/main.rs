@@ -36,6 +36,9 @@ fn main() -> ExitCode {
         eprintln!("{error:#}");
         return ExitCode::FAILURE;
     }
+    if shoal_node_standby::renewer::is_invoked() {
+        return shoal_node_standby::renewer::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
     let matches = args::command().get_matches();
     let args = rootless::detect().and_then(|()| args::read(&matches).map_err(anyhow::Error::msg));
     if let Ok(args) = &args

@@ -4,7 +4,7 @@ use crate::{Meta, NodeId, StandbyId, TaskId, Time};
 use serde::{Deserialize, Serialize};
 use shoal_api_types::swarm::{KeptVolume, PastPromotion, StandbyProblem};
 use shoal_api_types::transfer::VolumeIdentity;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// It belongs to the volumes, and so outlives their services.
@@ -24,6 +24,8 @@ pub struct Standby {
     pub owner: NodeId,
     /// Rises when the owner changes, and with a reset.
     pub epoch: u64,
+    /// The last epoch that began with other data than its predecessor's: not by a move or a promotion.
+    pub replaced: u64,
     pub phase: Phase,
     pub copy: Option<StandbyCopy>,
     /// The whole copy of a replaced standby, until `copy` has a point.
@@ -38,6 +40,8 @@ pub struct Standby {
     pub retired: Vec<Retirement>,
     /// Nodes that have yet to delete a copy, each with its generation.
     pub discarded: BTreeMap<NodeId, u64>,
+    /// Those among them that keep the copy's files, because the owner lacks some of its writes.
+    pub spared: BTreeSet<NodeId>,
     pub last_promotion: Option<PastPromotion>,
     pub kept: Vec<KeptVolume>,
 }
@@ -86,7 +90,7 @@ pub enum FenceCause {
     Automatic,
     /// A user's request while the owner is lost.
     Manual,
-    /// A user's request while the owner is up, but has lost the data.
+    /// A user's request while the owner is up, but has lost the data or its disk.
     DataLost,
 }
 
@@ -116,9 +120,45 @@ pub struct Point {
     pub taken_at: Time,
     /// By volume.
     pub identities: BTreeMap<String, VolumeIdentity>,
+    /// Empty if a node runs 0.4.0.
+    pub versions: Versions,
+    /// The point has all writes of these tasks, which a shutdown had stopped.
+    pub stopped_tasks: Vec<TaskId>,
     pub sent_bytes: u64,
     pub total_bytes: u64,
     pub freeze_time: Duration,
+}
+
+/// By volume.
+pub type Versions = BTreeMap<String, VolumeVersion>;
+
+/// Orders the states of a volume. It is stored with the volume, so an earlier image of the disk has an earlier one.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeVersion {
+    pub id: String,
+    /// RFC 3339 in UTC, in whole seconds of its node's clock. Empty if it cannot be compared.
+    pub created_at: String,
+    /// Counts the points.
+    pub sequence: u64,
+}
+
+impl VolumeVersion {
+    pub fn next(&self) -> Self {
+        Self {
+            sequence: self.sequence.saturating_add(1),
+            ..self.clone()
+        }
+    }
+
+    pub fn is_behind(&self, newest: &Self) -> bool {
+        if self.id == newest.id {
+            return self.sequence < newest.sequence;
+        }
+        // The image may predate the volume, or its id. A volume with three points is over a second older than its replacement.
+        let is_same = self.created_at == newest.created_at && newest.sequence >= 3;
+        !self.created_at.is_empty() && (is_same || self.created_at < newest.created_at)
+    }
 }
 
 /// An earlier owner, whose data has the writes that a promotion lost.

@@ -1,6 +1,6 @@
 //! A node's part in a [`Standby`](crate::Standby), and its report. `core/cluster/standby/rules` has the node's rules.
 
-use crate::standby::{Point, Settings};
+use crate::standby::{Point, Settings, Versions};
 use crate::{NodeId, StandbyId, Task, TaskId};
 use serde::{Deserialize, Serialize};
 use shoal_api_types::swarm::StandbyProblem;
@@ -26,6 +26,12 @@ pub struct StandbyOrder {
     pub settings: Settings,
     /// The identities that the source volumes must continue.
     pub identities: BTreeMap<String, VolumeIdentity>,
+    /// For `Send`: the versions that the volumes must have reached.
+    pub versions: Versions,
+    /// For `Receive`: the owner may lack writes of a point from before this epoch.
+    pub replaced: u64,
+    /// For `Discard`: the copy's files are kept as locked volumes.
+    pub spares: bool,
     /// For `Send`, the tasks whose leases the standby may renew. For `Retire`, those to kill.
     pub tasks: Vec<TaskId>,
     /// For `Receive`: a task of each member, whose image and project files the node fetches in advance.
@@ -69,7 +75,7 @@ pub struct StandbyReport {
     pub quiet: Duration,
     /// For `Activate`, `Retire` and `Discard`: the work is complete and durable.
     pub done: bool,
-    /// For `Activate` and `Retire`: the new names of the volumes that were set aside.
+    /// The new names of the volumes that were set aside.
     pub kept: Vec<String>,
     /// For `Send`: running containers that are no tasks and can write to the volumes.
     pub plain_writers: Vec<String>,

@@ -20,6 +20,7 @@ pub enum StopReason {
     RunEnded,
     ServiceStopped,
     Promoted,
+    DataBehind,
     /// Stored by a later build.
     #[serde(other)]
     Unknown,
@@ -43,6 +44,7 @@ impl StopReason {
             Self::RunEnded => "the job's run was ended or superseded",
             Self::ServiceStopped => "the service was stopped",
             Self::Promoted => "its standby copy was promoted",
+            Self::DataBehind => "its volumes were older than their standby copy",
             Self::Unknown => "unknown to this version",
         }
     }

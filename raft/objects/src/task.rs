@@ -222,6 +222,9 @@ pub struct Task {
     /// Volumes and host paths that its node has, by the records. The node refuses the task rather than create one of them.
     #[serde(skip_serializing_if = "is_default")]
     pub existing_volumes: Vec<String>,
+    /// The versions that a standby has of them. The node refuses the task if its own are older.
+    #[serde(skip_serializing_if = "is_default")]
+    pub volume_versions: crate::standby::Versions,
     /// For jobs: the iteration of the service that it belongs to.
     #[serde(skip_serializing_if = "is_default")]
     pub job_iteration: Option<u64>,

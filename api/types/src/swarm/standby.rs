@@ -40,7 +40,7 @@ pub struct StandbyStatus {
     pub point: Option<StandbyPoint>,
     pub problem: Option<StandbyProblem>,
     pub last_promotion: Option<PastPromotion>,
-    /// The data of earlier owners, which has the writes that promotions lost.
+    /// Replaced volumes and copies, which may have writes that the live data lacks.
     pub kept: Vec<KeptVolume>,
 }
 
@@ -107,6 +107,12 @@ pub enum StandbyProblemKind {
     SourceFull,
     SourceMissing,
     SourceRecreated,
+    /// The owner's volumes are older than the copy, as after a boot from an earlier image of its disk.
+    SourceBehind,
+    /// The owner's disk returns errors, or hangs.
+    SourceFailed,
+    /// The owner's tasks run without its daemon.
+    DaemonStopped,
     FreezeTimeout,
     /// A container runs under an older shim, or without a lease.
     RestartNeeded,
@@ -129,6 +135,9 @@ impl StandbyProblemKind {
             Self::SourceFull => "source-full",
             Self::SourceMissing => "source-missing",
             Self::SourceRecreated => "source-recreated",
+            Self::SourceBehind => "source-behind",
+            Self::SourceFailed => "source-failed",
+            Self::DaemonStopped => "daemon-stopped",
             Self::FreezeTimeout => "freeze-timeout",
             Self::RestartNeeded => "restart-needed",
             Self::ImageMissing => "image-missing",

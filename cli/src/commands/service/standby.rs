@@ -20,8 +20,8 @@ const HELP: &str = "\
 A service with the label shoal.volumes.standby=INTERVAL has a copy of its volumes on a second node. AGE is the
 period of writes that would be lost if the owner failed now. SENT and FROZEN describe the last round.
 
-Copying stops if a volume was removed and created again, so that an empty volume cannot replace the copy.
-If the new contents are the right ones, pass --reset. For a removed service, --reset deletes the copy that was kept.
+Copying stops if a volume was recreated or is older than its copy. `shoal service promote` continues with the copy.
+--reset continues with the volume, and keeps the copy as NAME.untilTIME. For a removed service, it deletes the copy.
 
 Examples:
   shoal service update --label-add shoal.volumes.standby=1m db
@@ -37,7 +37,7 @@ pub fn leaf() -> Leaf {
             Listing::untruncated(Listing::unfiltered_args(c))
                 .mut_arg("quiet", |arg| arg.help("Print replicas' names only"))
                 .arg(Arg::new("name").value_name("SERVICE[.SLOT]"))
-                .arg(switch("reset", "Let recreated volumes overwrite the copy").requires("name"))
+                .arg(switch("reset", "Copy recreated or reverted volumes again").requires("name"))
                 .arg(shared_args::yes())
                 .after_help(HELP)
         },
@@ -175,7 +175,7 @@ async fn reset(s: &Session, m: &ArgMatches) -> Result<u8> {
     let (service, slot) = replica(name)?;
     if !on(m, "yes") {
         confirm_if_interactive(&format!(
-            "This overwrites or deletes the standby copy of {name}, which may be all that is left of the earlier data.\nContinue?"
+            "This sets the standby copy of {name} aside. If the service was removed, it deletes the copy.\nContinue?"
         ))?;
     }
     let slot = slot.map(|slot| slot.to_string()).unwrap_or_default();

@@ -14,7 +14,7 @@ use crate::reporter::Reporter;
 use crate::runner::Shared;
 use crate::saved_tasks::SavedTasks;
 use crate::session::Session;
-use crate::standby::{StandbyHost, StandbyLink};
+use crate::standby::{StandbyConnector, StandbyHost, StandbyLink};
 use crate::worker::Worker;
 use shoal_api_wire::dispatcher::DialBack;
 use shoal_node_core_network::overlay::{NetworkEntries, NetworkUpdate};
@@ -152,7 +152,9 @@ impl Agent {
                 leases: shared.leases.clone(),
                 executor: shared.executor.clone(),
                 stop: stop.clone(),
-                credentials: config.credentials.clone(),
+                tasks_file: SavedTasks::new(&config.state_dir).path,
+                connector: StandbyConnector(config.credentials.clone()),
+                files: config.files.clone(),
             };
             loops.spawn(async move { standby.run(link).await });
         }

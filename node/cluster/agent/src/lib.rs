@@ -46,4 +46,4 @@ pub use leases::{Leases, boot_time, renewal_interval};
 pub use managers::{ClusterView, ManagerPeer};
 pub use peers::Peers;
 pub use renewal::RenewError;
-pub use standby::{StandbyFrames, StandbyHost, StandbyLink};
+pub use standby::{StandbyConnector, StandbyFrames, StandbyHost, StandbyLink};

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug)]
 pub(crate) struct SavedTasks {
-    path: PathBuf,
+    pub path: PathBuf,
 }
 
 impl SavedTasks {

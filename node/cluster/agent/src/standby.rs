@@ -7,8 +7,9 @@ use bytes::Bytes;
 use shoal_api_wire::channel::{self, KEEPALIVE_SLOW};
 use shoal_api_wire::standby::standby_client::StandbyClient;
 use shoal_api_wire::standby::{CopyId, Frame};
-use shoal_node_drivers_certs::Credentials;
+use shoal_node_drivers_certs::{Credentials, Files, Issued};
 use shoal_raft_objects::NodeId;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -39,13 +40,42 @@ pub struct StandbyLink {
     pub leases: Arc<Leases>,
     pub executor: Arc<dyn Executor>,
     pub stop: CancellationToken,
-    pub(crate) credentials: Credentials,
+    /// Every agent with tasks replaces it when it starts.
+    pub tasks_file: PathBuf,
+    pub connector: StandbyConnector,
+    pub(crate) files: Files,
 }
 
 impl StandbyLink {
+    /// Changes with the node's certificate.
+    pub fn certificate_number(&self) -> u64 {
+        *self.connector.0.renewed().borrow()
+    }
+
+    /// The node's certificate, key and root, for [`StandbyConnector::from_pems`] in another process.
+    pub async fn read_pems(&self) -> io::Result<[String; 3]> {
+        let files = self.files.clone();
+        let issued = tokio::task::spawn_blocking(move || files.load()).await?;
+        let issued = issued.map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
+        Ok([issued.certificate_pem, issued.key_pem, issued.root_pem])
+    }
+}
+
+pub struct StandbyConnector(pub(crate) Credentials);
+
+impl StandbyConnector {
+    pub fn from_pems([certificate_pem, key_pem, root_pem]: [String; 3]) -> io::Result<Self> {
+        let issued = Issued {
+            certificate_pem,
+            key_pem,
+            root_pem,
+        };
+        Credentials::new(&issued).map(Self).map_err(io::Error::other)
+    }
+
     /// Returns a client with a connection of its own, which only `node` can accept.
     pub fn connect(&self, node: &NodeId, addr: &str) -> Result<StandbyClient<Channel>, Status> {
-        let (credentials, node) = (self.credentials.clone(), node.clone());
+        let (credentials, node) = (self.0.clone(), node.clone());
         let channel = channel::with_keepalive(addr, KEEPALIVE_SLOW, move |addr| {
             let (credentials, node) = (credentials.clone(), node.clone());
             async move { credentials.connect_to(&addr, &node).await }

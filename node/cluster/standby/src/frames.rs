@@ -11,6 +11,7 @@ use shoal_api_wire::standby::Frame;
 use shoal_api_wire::standby::frame::Content;
 use shoal_node_core_cluster::standby::rules::Peer;
 use shoal_node_volumes::pipe::{self, PipeReader};
+use shoal_raft_objects::standby::{Versions, VolumeVersion};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -43,6 +44,15 @@ pub struct Source {
     pub bytes: u64,
     /// The version of the copy whose block hashes the owner has in memory.
     pub version: Option<u64>,
+    /// The volume's own version before this round. 0.4.0 sends none.
+    #[serde(default)]
+    pub volume_version: Option<VolumeVersion>,
+}
+
+pub fn versions(sources: &[Source]) -> Versions {
+    let all = sources.iter();
+    all.filter_map(|source| Some((source.name.clone(), source.volume_version.clone()?)))
+        .collect()
 }
 
 pub fn identities(sources: &[Source]) -> BTreeMap<String, VolumeIdentity> {

@@ -18,6 +18,7 @@ pub async fn run(worker: &Worker) {
     let id = worker.order().id;
     worker.node.orders.lock().receivers.insert(id, receiver);
     apply_point(worker).await;
+    worker.update(|progress| switch::add_earlier_kept(worker, &mut progress.kept));
     if !worker.node.config.cluster_access {
         return worker.set_problem(Some(problem::no_access("standby")));
     }

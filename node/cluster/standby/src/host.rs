@@ -2,7 +2,7 @@
 
 use crate::frames::{Call, QUEUE};
 use crate::node::{Config, Node};
-use crate::{problem, supervisor, switch};
+use crate::{last_round, problem, renewer, supervisor, switch};
 use async_trait::async_trait;
 use shoal_api_wire::standby::frame::Content;
 use shoal_api_wire::standby::{CopyId, Frame};
@@ -23,6 +23,15 @@ impl StandbyService {
         Self(Arc::new(Node::new(config)))
     }
 
+    /// The longest duration of [`Self::send_last_points`].
+    pub const LAST_POINTS_TIMEOUT: Duration = last_round::TIMEOUT;
+
+    /// Brings the standbys up to date, after the agent and the containers have stopped.
+    pub async fn send_last_points(&self) {
+        let rounds = std::mem::take(&mut *self.0.last_rounds.lock());
+        futures_util::future::join_all(rounds.iter().map(|round| round.send())).await;
+    }
+
     fn identify(&self, node: NodeId, copy: CopyId) -> Result<(StandbyId, Peer), Status> {
         if !self.0.config.cluster_access {
             return Err(problem::to_status(&problem::no_access("standby")));
@@ -31,6 +40,7 @@ impl StandbyService {
             id,
             epoch,
             generation,
+            ..
         } = copy;
         Ok((
             id.into(),
@@ -50,6 +60,8 @@ impl StandbyHost for StandbyService {
     }
 
     async fn leave(&self) {
+        self.0.last_rounds.lock().clear();
+        renewer::dismiss(&self.0).await;
         for id in switch::list_copies(&self.0).await {
             switch::set_aside(&self.0, id).await;
         }
@@ -90,8 +102,13 @@ impl StandbyHost for StandbyService {
     }
 
     fn renew_lease(&self, caller: NodeId, copy: CopyId) -> Result<(), Status> {
+        let until = boot_time().saturating_add(Duration::from_millis(copy.without_daemon_ms));
         let (id, peer) = self.identify(caller, copy)?;
         let mut orders = self.0.orders.lock();
+        // Also under a fence, which the managers then lift.
+        if orders.of(&id).any(|order| peer.is_named_by(order)) {
+            orders.without_daemon.insert(id.clone(), until);
+        }
         if !orders.of(&id).any(|order| rules::grants_renewal(order, &peer)) {
             return Err(no_order());
         }

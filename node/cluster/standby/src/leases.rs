@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::transport::Channel;
 
 /// Requests that may time out within one lease.
-const ATTEMPTS_PER_LEASE: u32 = 4;
+pub const ATTEMPTS_PER_LEASE: u32 = 4;
 
 pub async fn keep_renewing(worker: &Worker) {
     let mut orders = worker.order.subscribe();
@@ -42,17 +42,14 @@ async fn renew(
     mut tasks: Vec<TaskId>,
     connection: Option<StandbyClient<Channel>>,
 ) -> Option<StandbyClient<Channel>> {
-    let mut client = connection.or_else(|| worker.link.connect(&order.peer, &order.peer_addr).ok())?;
+    let mut client =
+        connection.or_else(|| worker.link.connector.connect(&order.peer, &order.peer_addr).ok())?;
     let sent = boot_time();
     let response = client.renew_lease(copy_id(&order)).await;
     response
         .inspect_err(|error| tracing::debug!(%error, "could not renew a lease at the standby"))
         .ok()?;
-    let grantor = Peer {
-        node: order.peer,
-        epoch: order.epoch,
-        generation: order.generation,
-    };
+    let grantor = Peer::of(&order);
     // Under the lock, so that no grant follows an order that names another standby.
     let newest = worker.node.orders.lock();
     tasks.retain(|task| {

@@ -10,15 +10,19 @@
 //! `node/host/points` captures the data, and `node/host/volumes` stores it. `node/daemon` hands [`StandbyService`] to the membership.
 
 mod frames;
+mod health;
 mod holder;
 mod host;
+mod last_round;
 mod leases;
 mod node;
 mod owner;
 mod problem;
 mod receive;
+pub mod renewer;
 mod send;
 mod stored_point;
+mod succession;
 mod supervisor;
 mod switch;
 mod worker;

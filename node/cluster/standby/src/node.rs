@@ -1,6 +1,8 @@
 //! The state that all workers and the listener share.
 
 use crate::frames::Call;
+use crate::last_round::LastRound;
+use crate::renewer::Renewer;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
 use shoal_node_agent::boot_time;
@@ -10,7 +12,7 @@ use shoal_node_volumes::VolumeTable;
 use shoal_raft_objects::{StandbyId, StandbyOrder};
 use std::collections::HashMap;
 use std::time::Duration;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Notify, Semaphore, mpsc};
 
 /// Rounds that this node sends at a time.
 const ROUNDS_MAX: usize = 8;
@@ -29,6 +31,11 @@ pub(crate) struct Node {
     pub config: Config,
     /// Never held during I/O, so that no disk delays a renewal.
     pub orders: Mutex<Orders>,
+    pub orders_changed: Notify,
+    /// It outlives the agent, and begins its work when the daemon ends.
+    pub renewer: tokio::sync::Mutex<Option<Renewer>>,
+    /// Filled when the agent stops.
+    pub last_rounds: Mutex<Vec<LastRound>>,
     pub rounds: Semaphore,
     pub first_rounds: Semaphore,
     started: Duration,
@@ -40,6 +47,8 @@ pub(crate) struct Orders {
     pub stored: Vec<StandbyOrder>,
     /// The boot time of each copy's last renewal.
     pub renewed: HashMap<StandbyId, Duration>,
+    /// The boot time until which each owner's tasks are known to run without its daemon.
+    pub without_daemon: HashMap<StandbyId, Duration>,
     pub receivers: HashMap<StandbyId, mpsc::Sender<Call>>,
 }
 
@@ -54,6 +63,9 @@ impl Node {
         Self {
             config,
             orders: Mutex::default(),
+            orders_changed: Notify::new(),
+            renewer: Default::default(),
+            last_rounds: Mutex::default(),
             rounds: Semaphore::new(ROUNDS_MAX),
             first_rounds: Semaphore::new(FIRST_ROUNDS_MAX),
             started: boot_time(),

@@ -1,8 +1,8 @@
 //! The owner's side: sends a point at each interval.
 
-use crate::send::{self, Mirrors};
+use crate::health::{self, DiskProbe};
 use crate::worker::{RETRY_MAX, RETRY_MIN, Worker};
-use crate::{leases, problem};
+use crate::{leases, problem, send};
 use shoal_api_types::swarm::StandbyProblemKind as Kind;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -17,6 +17,21 @@ const RUN_PER_FREEZE: u32 = 4;
 const WRITERS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(worker: &Worker) {
+    let renewing = async {
+        if worker.can_send() {
+            leases::keep_renewing(worker).await;
+        }
+    };
+    let copying = async {
+        let mut disk = DiskProbe::new(worker.node.config.volumes.directory());
+        // Before any report, which would otherwise lift the fence of a dead disk.
+        health::check(worker, &mut disk).await;
+        tokio::join!(keep_copying(worker), health::watch(worker, disk));
+    };
+    tokio::join!(renewing, copying);
+}
+
+async fn keep_copying(worker: &Worker) {
     // Before any report, which would otherwise claim that there are none.
     find_plain_writers(worker);
     if !worker.node.config.cluster_access {
@@ -30,18 +45,13 @@ pub async fn run(worker: &Worker) {
             sleep(2 * TRANSIENT_TIMEOUT).await;
             worker.update(|_| {});
         };
-        tokio::join!(
-            send_points(worker),
-            leases::keep_renewing(worker),
-            watch_plain_writers(worker),
-            report
-        );
+        tokio::join!(send_points(worker), watch_plain_writers(worker), report);
     }
 }
 
 async fn send_points(worker: &Worker) {
     let mut orders = worker.order.subscribe();
-    let mut mirrors = Mirrors::new();
+    let mut mirrors = worker.mirrors.lock().await;
     let mut is_first = true;
     let mut failing_since = None;
     loop {
@@ -52,7 +62,7 @@ async fn send_points(worker: &Worker) {
         };
         let permit = worker.node.rounds.acquire().await;
         let (began, settings) = (Instant::now(), worker.order().settings);
-        let result = send::round(worker, &mut mirrors).await;
+        let result = send::round(worker, &mut mirrors, &[]).await;
         drop((permit, first_permit));
         let due = match result {
             Ok(point) => {
@@ -60,12 +70,16 @@ async fn send_points(worker: &Worker) {
                 worker.set_problem(None);
                 (began + settings.interval).max(Instant::now() + point.frozen * RUN_PER_FREEZE)
             }
-            Err(problem) => {
+            Err(mut problem) => {
                 tracing::debug!(error = problem.message, "could not send a point");
                 let (kind, failing) = (problem.kind, failing_since.get_or_insert(began).elapsed());
                 if kind == Kind::Failed {
                     // The hashes may no longer describe the copy.
                     mirrors.clear();
+                }
+                if kind == Kind::SourceBehind {
+                    // Only `health` makes tasks wait: this problem would outlast a restore by a whole first copy.
+                    problem.kind = Kind::Failed;
                 }
                 if failing >= TRANSIENT_TIMEOUT
                     || !matches!(kind, Kind::Unreachable | Kind::SourceMissing | Kind::Failed)
@@ -87,7 +101,7 @@ fn retry_pause(kind: Kind, failing: Duration, interval: Duration) -> Duration {
     let costly = interval.clamp(COSTLY_RETRY_MIN, COSTLY_RETRY_MAX);
     match kind {
         Kind::FreezeTimeout => costly,
-        Kind::Unreachable | Kind::SourceMissing => failing.clamp(RETRY_MIN, RETRY_MAX),
+        Kind::Unreachable | Kind::SourceMissing | Kind::SourceBehind => failing.clamp(RETRY_MIN, RETRY_MAX),
         _ => failing.clamp(RETRY_MIN, costly),
     }
 }

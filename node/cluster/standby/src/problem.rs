@@ -32,6 +32,13 @@ pub fn no_access(role: &str) -> StandbyProblem {
     )
 }
 
+pub fn daemon_stopped() -> StandbyProblem {
+    new(
+        Kind::DaemonStopped,
+        "the replica keeps running, but nothing is copied while its node's daemon is stopped: start shoald there",
+    )
+}
+
 pub fn of_store(error: Error) -> StandbyProblem {
     let kind = if shoal_node_volumes::is_full(&error) {
         Kind::StandbyFull

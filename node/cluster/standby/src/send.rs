@@ -26,7 +26,8 @@ const BURST: Duration = Duration::from_millis(50);
 /// The block hashes of the standby's copy, by volume.
 pub type Mirrors = BTreeMap<String, Mirror>;
 
-pub async fn round(worker: &Worker, mirrors: &mut Mirrors) -> Result<Point> {
+/// `stopped_tasks` have ended, and no other container writes to the volumes.
+pub async fn round(worker: &Worker, mirrors: &mut Mirrors, stopped_tasks: &[String]) -> Result<Point> {
     let order = worker.order();
     let versions: Vec<_> = order
         .volumes
@@ -39,6 +40,8 @@ pub async fn round(worker: &Worker, mirrors: &mut Mirrors) -> Result<Point> {
         .await
         .map_err(problem::failed)?;
     let identities = frames::identities(&sources);
+    let versions = frames::versions(&sources);
+    rules::check_versions(&order.name, &order.versions, &versions)?;
     rules::check_source(&order, None, &identities)?;
 
     let (outgoing, queued) = mpsc::channel(QUEUE);
@@ -49,6 +52,7 @@ pub async fn round(worker: &Worker, mirrors: &mut Mirrors) -> Result<Point> {
     frames::send(&outgoing, frame(Content::Begin(begin))).await?;
     let mut client = worker
         .link
+        .connector
         .connect(&order.peer, &order.peer_addr)
         .map_err(problem::of_status)?;
     let response = frames::unless_stalled(client.send_point(ReceiverStream::new(queued))).await?;
@@ -87,7 +91,15 @@ pub async fn round(worker: &Worker, mirrors: &mut Mirrors) -> Result<Point> {
     if point.identities != identities {
         return Err(problem::failed("a volume was replaced while it was copied"));
     }
+    // Between capture and commit: a disk with this version has the point's writes, and refused rounds cannot catch up.
+    let advance = move |table: &VolumeTable| {
+        versions
+            .iter()
+            .try_for_each(|(name, from)| table.advance_version(name, from))
+    };
+    worker.node.on_disk(advance).await.map_err(problem::failed)?;
     let commit = Commit {
+        stopped_tasks: stopped_tasks.to_vec(),
         delay_us: point.boot_time.saturating_sub(ready_at).as_micros() as u64,
         freeze_us: point.frozen.as_micros() as u64,
         total_bytes: sources.iter().map(|source| source.bytes).sum(),
@@ -131,6 +143,7 @@ fn describe_volume(
         options: volume.options,
         bytes: data_bytes(top.as_fd()),
         version,
+        volume_version: Some(table.version(name)?),
     })
 }
 

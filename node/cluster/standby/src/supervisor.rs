@@ -1,8 +1,9 @@
 //! Stores the managers' orders, and runs a worker for each.
 
+use crate::last_round::LastRound;
 use crate::node::Node;
 use crate::worker::{RETRY_MAX, Worker};
-use crate::{holder, owner, switch};
+use crate::{holder, owner, renewer, switch};
 use shoal_api_backend::Bytes;
 use shoal_node_agent::StandbyLink;
 use shoal_node_os::file;
@@ -12,7 +13,7 @@ use std::io;
 use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 
-const ORDERS_BYTES_MAX: u64 = 64 << 20;
+pub const ORDERS_BYTES_MAX: u64 = 64 << 20;
 
 /// The two things that the orders of one record can be about.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -43,7 +44,18 @@ pub async fn run(node: Arc<Node>, link: StandbyLink) {
         tasks: HashMap::new(),
         saved: Bytes::new(),
     };
-    stop.run_until_cancelled(supervisor.follow_orders()).await;
+    let (node, link) = (supervisor.node.clone(), supervisor.link.clone());
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = supervisor.follow_orders() => {}
+        () = renewer::keep_ready(&node, &link) => {}
+    }
+    let last_rounds = supervisor
+        .workers
+        .values()
+        .filter_map(LastRound::prepare)
+        .collect();
+    *node.last_rounds.lock() = last_rounds;
     supervisor.apply(Vec::new());
 }
 
@@ -107,6 +119,7 @@ impl Supervisor {
             shared.stored.clone_from(&orders);
             shared.receivers.retain(|_, receiver| !receiver.is_closed());
         }
+        self.node.orders_changed.notify_one();
         self.tasks.retain(|_, task| !task.is_finished());
         let mut orders: HashMap<_, _> = orders.into_iter().map(|order| (key_of(&order), order)).collect();
         self.workers.retain(|key, worker| {

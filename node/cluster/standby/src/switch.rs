@@ -65,13 +65,32 @@ pub async fn retire(worker: &Worker) -> Result<Vec<String>> {
 }
 
 pub async fn discard(worker: &Worker) -> Result<Vec<String>> {
-    let id = worker.order().id;
-    let discarded = worker
-        .node
-        .on_disk(move |table| table.standbys().discard(id.as_str()))
-        .await;
-    discarded.map_err(|error| error.context("could not delete the standby copy"))?;
-    Ok(Vec::new())
+    let StandbyOrder { id, spares, .. } = worker.order();
+    let kept = worker.node.on_disk(move |table| match spares {
+        true => table.standbys().set_aside(id.as_str()),
+        false => table.standbys().discard(id.as_str()).map(|()| Vec::new()),
+    });
+    let mut kept = kept
+        .await
+        .map_err(|error| error.context("could not remove the standby copy"))?;
+    if spares {
+        add_earlier_kept(worker, &mut kept);
+    }
+    Ok(kept)
+}
+
+/// A daemon may have been killed between setting a copy aside and its report.
+pub fn add_earlier_kept(worker: &Worker, kept: &mut Vec<String>) {
+    let table = &worker.node.config.volumes;
+    kept.extend(
+        worker
+            .order()
+            .volumes
+            .iter()
+            .flat_map(|name| table.retired_as(name)),
+    );
+    kept.sort();
+    kept.dedup();
 }
 
 pub async fn list_copies(node: &Node) -> Vec<StandbyId> {

@@ -1,21 +1,24 @@
 //! The state of one order on this node, and its reports.
 
 use crate::node::Node;
+use crate::problem;
+use crate::send::Mirrors;
 use crate::stored_point::StoredPoint;
 use shoal_api_types::swarm::StandbyProblem;
 use shoal_api_wire::dispatcher::StandbyReports;
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
 use shoal_api_wire::standby::CopyId;
 use shoal_node_agent::{StandbyLink, boot_time};
-use shoal_raft_objects::{StandbyOrder, StandbyReport, codec};
+use shoal_raft_objects::{Duty, StandbyOrder, StandbyReport, codec};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::transport::Channel;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
+const DAEMON_POLL: Duration = Duration::from_secs(1);
 pub const RETRY_MIN: Duration = Duration::from_millis(250);
 pub const RETRY_MAX: Duration = Duration::from_secs(5);
 
@@ -26,6 +29,8 @@ pub struct Worker {
     pub order: watch::Sender<StandbyOrder>,
     /// Changes to the disk run to their end regardless, and the next worker waits for them.
     pub stop: CancellationToken,
+    /// They outlive the work, for the last round of a shutdown.
+    pub mirrors: Mutex<Mirrors>,
     /// Nothing is reported until it is known.
     progress: watch::Sender<Option<Progress>>,
 }
@@ -37,6 +42,7 @@ pub struct Progress {
     pub kept: Vec<String>,
     pub plain_writers: Vec<String>,
     pub problem: Option<StandbyProblem>,
+    pub source_problem: Option<StandbyProblem>,
     pub image_problem: Option<StandbyProblem>,
 }
 
@@ -45,6 +51,7 @@ pub fn copy_id(order: &StandbyOrder) -> CopyId {
         id: order.id.to_string(),
         epoch: order.epoch,
         generation: order.generation,
+        without_daemon_ms: 0,
     }
 }
 
@@ -55,12 +62,18 @@ impl Worker {
             stop: link.stop.child_token(),
             link,
             order: watch::Sender::new(order),
+            mirrors: Mutex::default(),
             progress: watch::Sender::new(None),
         }
     }
 
     pub fn order(&self) -> StandbyOrder {
         self.order.borrow().clone()
+    }
+
+    pub fn can_send(&self) -> bool {
+        let order = self.order.borrow();
+        self.node.config.cluster_access && order.duty == Duty::Send && !order.peer.is_empty()
     }
 
     pub fn has_progress(&self) -> bool {
@@ -77,7 +90,19 @@ impl Worker {
     }
 
     pub fn set_problem(&self, problem: Option<StandbyProblem>) {
-        if self.update(|progress| progress.problem.clone_from(&problem))
+        self.store_problem(|progress| &mut progress.problem, problem);
+    }
+
+    pub fn set_source_problem(&self, problem: Option<StandbyProblem>) {
+        self.store_problem(|progress| &mut progress.source_problem, problem);
+    }
+
+    fn store_problem(
+        &self,
+        field: fn(&mut Progress) -> &mut Option<StandbyProblem>,
+        problem: Option<StandbyProblem>,
+    ) {
+        if self.update(|progress| field(progress).clone_from(&problem))
             && let Some(StandbyProblem { kind, message }) = problem
         {
             let replica = self.order.borrow().name.clone();
@@ -98,7 +123,14 @@ impl Worker {
         loop {
             let channel = session.borrow_and_update().clone();
             let current = progress.borrow_and_update().clone();
-            let empty = order.borrow_and_update().report();
+            let mut empty = order.borrow_and_update().report();
+            let lacks_daemon = self.owner_lacks_daemon();
+            empty.problem = (lacks_daemon == Some(true)).then(problem::daemon_stopped);
+            let daemon_changed = async {
+                while self.owner_lacks_daemon() == lacks_daemon {
+                    tokio::time::sleep(DAEMON_POLL).await;
+                }
+            };
             let sent = match channel.zip(current) {
                 Some((channel, current)) => tokio::select! {
                     sent = send_report(channel, self.fill_report(empty, current)) => sent,
@@ -116,10 +148,20 @@ impl Worker {
             tokio::select! {
                 () = tokio::time::sleep(pause), if sent.is_err() => {}
                 Ok(()) = session.changed() => {}
+                () = daemon_changed, if lacks_daemon.is_some() => {}
                 _ = order.changed() => {}
                 _ = progress.changed() => {}
             }
         }
+    }
+
+    /// `None` unless this node is the standby of a replica with automatic failover.
+    fn owner_lacks_daemon(&self) -> Option<bool> {
+        let order = self.order.borrow();
+        let is_standby = matches!(order.duty, Duty::Receive { .. } | Duty::Fence(_));
+        order.settings.max_loss.filter(|_| is_standby)?;
+        let until = self.node.orders.lock().without_daemon.get(&order.id).copied();
+        Some(until > Some(boot_time()))
     }
 
     fn fill_report(&self, empty: StandbyReport, progress: Progress) -> StandbyReport {
@@ -131,7 +173,11 @@ impl Worker {
             done: progress.done,
             kept: progress.kept,
             plain_writers: progress.plain_writers,
-            problem: progress.problem.or(progress.image_problem),
+            problem: empty
+                .problem
+                .or(progress.source_problem)
+                .or(progress.problem)
+                .or(progress.image_problem),
             ..empty
         }
     }

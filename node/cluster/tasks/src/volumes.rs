@@ -5,11 +5,13 @@ use crate::runner::fatal;
 use async_trait::async_trait;
 use shoal_api_types::container::{ContainerInspect, CreateRequest};
 use shoal_api_types::event::STACK;
+use shoal_api_types::labels::{Affinity, ServiceOptions};
 use shoal_api_types::mount::MountType;
 use shoal_node_agent::{Peers, TaskError};
+use shoal_node_core_host::data;
 use shoal_node_core_host::task::volumes;
 use shoal_node_engine::{ServiceVolumes, VolumeHold};
-use shoal_raft_objects::{FoundVolume, Task, VolumeQuery};
+use shoal_raft_objects::{FoundVolume, Task, VolumeQuery, generated_prefix, image_of};
 use std::collections::BTreeSet;
 
 fn temporary(error: impl std::fmt::Display) -> TaskError {
@@ -21,7 +23,63 @@ pub async fn query(runner: &TaskRunner, query: &VolumeQuery) -> Result<Vec<Found
         let services = BTreeSet::from_iter(query.services.clone());
         adopt(runner, move |service, _, _| services.contains(service)).await?;
     }
-    runner.inventory.volumes.survey(query).await.map_err(temporary)
+    let mut all = runner.inventory.volumes.survey(query).await.map_err(temporary)?;
+    for folder in &query.folders {
+        // The files of other volumes are not in their directories.
+        let is_stored = |found: &&mut FoundVolume| {
+            found.name == folder.volume && !found.external && found.identity.is_empty()
+        };
+        if let Some(found) = all.iter_mut().find(is_stored) {
+            match crate::project_files::examine(runner, folder).await {
+                Ok(examined) => found.folders.push(examined),
+                Err(error) => tracing::warn!(volume = folder.volume, error, "could not examine a folder"),
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Refuses an image whose `VOLUME`s would take the replica off its data.
+pub async fn check_image(runner: &TaskRunner, task: &Task, image_id: Option<&str>) -> Result<(), TaskError> {
+    let (service, volumes) = (&task.service.name, &runner.inventory.volumes);
+    if !data::is_guarded(&task.service.labels) || task.job_iteration.is_some() {
+        return Ok(());
+    }
+    let name = shoal_node_core_host::task::image_name(image_of(&task.spec));
+    let image = runner.images.find(image_id.unwrap_or(name)).map_err(fatal)?;
+    let declared: BTreeSet<String> = image
+        .config
+        .config
+        .volumes
+        .keys()
+        .map(|path| data::absolute(path))
+        .collect();
+    let (predecessor, mut existing) = (runner.engine.predecessor(service, task.slot), Vec::new());
+    if predecessor.is_none() && !declared.is_empty() {
+        let query = VolumeQuery {
+            services: vec![service.clone()],
+            ..VolumeQuery::default()
+        };
+        let found = volumes.survey(&query).await.map_err(temporary)?;
+        existing.extend(found.into_iter().map(|found| found.name));
+        existing.retain(|name| name.starts_with(&generated_prefix(service, task.slot)));
+    }
+    for (name, refusal) in data::left_by_image(task, &declared, predecessor.as_ref(), &existing) {
+        let query = VolumeQuery {
+            names: vec![name],
+            ..VolumeQuery::default()
+        };
+        if volumes
+            .survey(&query)
+            .await
+            .map_err(temporary)?
+            .iter()
+            .any(|found| !found.empty)
+        {
+            return Err(fatal(refusal));
+        }
+    }
+    Ok(())
 }
 
 /// Comes before anything that can fail the task: enough failures remove the predecessor, and its anonymous volumes with it.
@@ -59,6 +117,8 @@ pub async fn prepare(
     request: &mut CreateRequest,
 ) -> Result<Vec<VolumeHold>, TaskError> {
     let holds = hold_existing(runner, task).await?;
+    check_versions(runner, task).await?;
+    check_image(runner, task, image_id).await?;
     volumes::set_bind_creation(task, &mut request.host_config);
     if volumes::generates_names(task) {
         let image = runner
@@ -70,7 +130,25 @@ pub async fn prepare(
             volumes::check_owner(task, &name, &labels).map_err(fatal)?;
         }
     }
+    accept_new(runner, task, request).await;
     Ok(holds)
+}
+
+/// The managers expect no data in these mounts: they are new, or a user has released them.
+async fn accept_new(runner: &TaskRunner, task: &Task, request: &CreateRequest) {
+    let options = ServiceOptions::of(&task.service.labels);
+    if task.slot == 0 || options.affinity == Affinity::None {
+        return;
+    }
+    for mount in request.host_config.mounts.iter() {
+        let name = mount.source.trim_end_matches('/');
+        let is_folder = mount.kind == MountType::Bind && !mount.read_only && options.group.is_some();
+        if (is_folder || mount.kind == MountType::Volume)
+            && task.existing_volumes.iter().all(|own| own != name)
+        {
+            runner.inventory.volumes.accept(name).await;
+        }
+    }
 }
 
 /// The engine would create an empty volume in the place of a missing one.
@@ -93,6 +171,26 @@ async fn hold_existing(runner: &TaskRunner, task: &Task) -> Result<Vec<VolumeHol
             } else {
                 "volume"
             }
+        ))),
+    }
+}
+
+/// A reverted disk has the right volumes with old contents.
+async fn check_versions(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
+    if task.volume_versions.is_empty() {
+        return Ok(());
+    }
+    let (table, required) = (
+        runner.inventory.volumes.table().clone(),
+        task.volume_versions.clone(),
+    );
+    let found = tokio::task::spawn_blocking(move || table.versions(required.keys())).await;
+    let found = found.map_err(temporary)?.map_err(temporary)?;
+    let mut required = task.volume_versions.iter();
+    match required.find(|(name, newest)| found.get(*name).is_some_and(|own| own.is_behind(newest))) {
+        None => Ok(()),
+        Some((name, _)) => Err(TaskError::NodeFault(format!(
+            "volume {name} on this node is older than its standby copy: see `shoal service standby`"
         ))),
     }
 }

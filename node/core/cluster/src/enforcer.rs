@@ -31,6 +31,8 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
     };
     if crate::standby::tasks::evicts(state, task) {
         Some(StopReason::Promoted)
+    } else if crate::standby::tasks::is_behind(state, task) {
+        Some(StopReason::DataBehind)
     } else if node.spec.availability == Availability::Drain {
         Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template) && !awaits_update() {
@@ -50,9 +52,25 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
     {
         // It was bound to the node by a policy that no longer applies.
         Some(StopReason::NodeDown)
+    } else if has_outdated_pin(service, task) {
+        Some(StopReason::Updated)
     } else {
         None
     }
+}
+
+/// Whether the task waits for a node that only the policy `wait` chose, which the service no longer has.
+fn has_outdated_pin(service: &Service, task: &Task) -> bool {
+    let handover = service
+        .rebalance
+        .as_ref()
+        .and_then(|rebalance| rebalance.handover.as_ref());
+    !is_assigned(task)
+        && task.slot != 0
+        && task.move_id.is_empty()
+        && handover.is_none_or(|handover| handover.new != task.id)
+        && !task.status.err.is_empty()
+        && Policy::of(&service.spec) != Policy::Wait
 }
 
 /// Says on the task why it leaves. Texts are Docker's.

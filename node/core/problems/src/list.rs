@@ -57,8 +57,10 @@ pub fn list(input: &Input<'_>) -> ProblemList {
     if let ClusterView::Manager { state, voters } = input.cluster {
         list.problems
             .retain(|found| !nodes::is_due_to_reboot(state, found, input.now));
+        crate::sharing::add(state, &mut list);
         list.advice
             .extend(advice::of_managers(state, voters.len()).filter(|_| input.has_leader));
+        list.advice.extend(standbys::advice(state));
     }
     let responding = input
         .nodes
@@ -209,6 +211,11 @@ fn of_state(input: &Input<'_>) -> Vec<Problem> {
             .flat_map(|service| context.service(service)),
     );
     found.extend(crate::networks::problems(state));
+    found.extend(
+        standby::ended(state, input.now)
+            .iter()
+            .filter_map(standbys::of_ended),
+    );
     for status in standby::statuses(state, None, input.now) {
         found.extend(standbys::problems(state, &status, input.now.wall));
     }

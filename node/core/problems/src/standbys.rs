@@ -4,8 +4,9 @@ use crate::backups::PARTIAL_HINT;
 use crate::codes::*;
 use shoal_api_types::durations::human;
 use shoal_api_types::labels::allows_partial;
-use shoal_api_types::problems::{Problem, ProblemKind};
+use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
 use shoal_api_types::swarm::{StandbyProblemKind as Kind, StandbyState, StandbyStatus};
+use shoal_node_core_cluster::standby::layout;
 use shoal_raft_objects::Time;
 use shoal_raft_store::State;
 
@@ -15,8 +16,32 @@ const STALE_INTERVALS: i64 = 3;
 const STALE_SLACK: i64 = 60 * SECOND;
 const FAILOVER_NOTICE_SECONDS: i64 = 3600;
 
-pub(crate) fn problems(state: &State, status: &StandbyStatus, wall: Time) -> Vec<Problem> {
-    let object = Problem {
+pub(crate) fn advice(state: &State) -> impl Iterator<Item = Problem> {
+    state.standbys().iter().filter_map(|record| {
+        let risk = FAILOVER_LAYOUT.because(layout::risk(state, record)?);
+        Some(Problem {
+            id: format!("standby/{}/layout", record.name),
+            kind: ProblemKind::Service,
+            name: record.members.first()?.0.clone(),
+            stack: record.stack.clone(),
+            source: CLUSTER_SOURCE.into(),
+            hint: layout::remedy(),
+            ..risk
+        })
+    })
+}
+
+/// The replica may have a new standby copy by now.
+pub(crate) fn of_ended(status: &StandbyStatus) -> Option<Problem> {
+    Some(of_object(
+        &object(status),
+        &format!("kept-{}", status.id),
+        kept(status)?,
+    ))
+}
+
+fn object(status: &StandbyStatus) -> Problem {
+    Problem {
         id: format!("standby/{}", status.replica),
         kind: ProblemKind::Service,
         name: status.service.clone(),
@@ -24,12 +49,18 @@ pub(crate) fn problems(state: &State, status: &StandbyStatus, wall: Time) -> Vec
         node: status.owner.clone(),
         stack: status.stack.clone(),
         ..Problem::default()
-    };
+    }
+}
+
+pub(crate) fn problems(state: &State, status: &StandbyStatus, wall: Time) -> Vec<Problem> {
+    let object = object(status);
     // A refusal has its own topic, so that it is sent even if the copy had an error before.
-    let is_refusal = status
-        .problem
-        .as_ref()
-        .is_some_and(|problem| problem.kind == Kind::PromotionRefused);
+    let is_refusal = status.problem.as_ref().is_some_and(|problem| {
+        matches!(
+            problem.kind,
+            Kind::PromotionRefused | Kind::SourceFailed | Kind::SourceBehind
+        )
+    });
     let topics = [
         (
             if is_refusal { "refusal" } else { "copy" }.to_owned(),
@@ -71,6 +102,16 @@ fn copy(status: &StandbyStatus) -> Option<Problem> {
             "its node is down, and a safety rule prevents the failover",
         ),
         Some(Kind::PromotionRefused) => (FAILOVER_NEEDED, "its node is down, and failover is manual"),
+        Some(Kind::SourceFailed) if status.automatic => (
+            FAILOVER_REFUSED,
+            "its disk has failed, and a safety rule prevents the failover",
+        ),
+        Some(Kind::SourceFailed) => (FAILOVER_NEEDED, "its disk has failed, and failover is manual"),
+        Some(Kind::SourceBehind) => (
+            FAILOVER_NEEDED,
+            "it waits, because its node has older data than its standby",
+        ),
+        Some(Kind::DaemonStopped) => (STANDBY_FAILED, "it runs, but its node's daemon does not"),
         Some(Kind::NoNode) => (NO_STANDBY, "no other node could take over"),
         Some(Kind::NoVolumes) => (NO_STANDBY, "it has no named local volume"),
         Some(Kind::SourceMissing | Kind::SourceRecreated) => (
@@ -151,7 +192,7 @@ fn kept(status: &StandbyStatus) -> Option<Problem> {
     Some(Problem {
         hint: format!("save what you need with shoal volume backup, then: shoal volume rm --force {first}"),
         ..OLD_DATA_KEPT.because(format!(
-            "the data from before a failover is kept in {}",
+            "the data from before a failover, restore or reset is kept in {}",
             names.join(", ")
         ))
     })

@@ -103,7 +103,8 @@ impl Capture {
     }
 
     fn freeze(&mut self, outbox: &mut Outbox, rehearsal: Duration) -> Result<Point> {
-        let ((volumes, bound), start) = (&self.key, Instant::now());
+        let (volumes, start) = (&self.key.0, Instant::now());
+        let bound = self.host.overruns.lock().bound(&self.key);
         let expected = self.host.overruns.lock().expected(&self.key, rehearsal, start);
         if let Some(needed) = expected
             && self.host.has_writers(volumes)?
@@ -111,12 +112,12 @@ impl Capture {
             return Err(self.too_slow(needed));
         }
         let (at, boot_time) = (SystemTime::now(), clock_gettime(ClockId::Boottime));
-        let frozen = Handle::current().block_on(self.host.containers.freeze(volumes, *bound));
+        let frozen = Handle::current().block_on(self.host.containers.freeze(volumes, bound));
         // Not `start`: the engine first waits for containers that are starting.
         let since = frozen
             .as_ref()
             .ok()
-            .and_then(|frozen| frozen.deadline().checked_sub(*bound))
+            .and_then(|frozen| frozen.deadline().checked_sub(bound))
             .unwrap_or(start);
         let thawed = match frozen {
             // The shims thaw at the bound. The capture continues then, to measure the time that it needs.
@@ -128,7 +129,7 @@ impl Capture {
             }
             Err(error) if is_transient(error.class) => return Err(Error::Disturbed(error.message)),
             // A process in uninterruptible I/O cannot be frozen, and the others were frozen meanwhile.
-            Err(error) if start.elapsed() >= *bound => {
+            Err(error) if start.elapsed() >= bound => {
                 self.record_overrun(rehearsal, start);
                 let attempt =
                     format!("the freeze took too long, the limit is {bound:?} (shoal.volumes.max-freeze)");

@@ -1,5 +1,6 @@
 //! Decides when to freeze. A rehearsal is a pass over the volumes while their writers run.
 
+use shoal_api_types::labels::MAX_FREEZE_DEFAULT;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -7,6 +8,7 @@ const REHEARSALS_MAX: usize = 5;
 const REHEARSAL_SHORT: Duration = Duration::from_secs(1);
 const DELAY_MIN: Duration = Duration::from_secs(30);
 const DELAY_MAX: Duration = Duration::from_secs(3600);
+const OVERDUE_BOUND: Duration = Duration::from_secs(15);
 
 /// Whether one more rehearsal is likely to shorten the freeze, which handles the changes made during the last one.
 pub fn rehearses_again(times: &[Duration], bound: Duration) -> bool {
@@ -38,6 +40,15 @@ struct Overrun {
 }
 
 impl Overruns {
+    /// The bound of the next freeze. After two overruns in a row the default gives way, since no point is worse than a pause.
+    pub fn bound(&self, key: &Key) -> Duration {
+        let is_overdue = |last: &Overrun| !last.delay.is_zero() && last.needed < OVERDUE_BOUND;
+        match key.1 == MAX_FREEZE_DEFAULT && self.0.get(key).is_some_and(is_overdue) {
+            true => OVERDUE_BOUND,
+            false => key.1,
+        }
+    }
+
     /// The time that the last freeze needed, if another would probably fail too.
     pub fn expected(&self, key: &Key, rehearsal: Duration, now: Instant) -> Option<Duration> {
         let last = self.0.get(key)?;
@@ -78,6 +89,19 @@ mod tests {
         };
         assert!(again(&[]) && again(&[60]) && again(&[60, 5]));
         assert!(!again(&[1]) && !again(&[60, 5, 4]) && !again(&[64, 32, 16, 8, 4]));
+    }
+
+    #[test]
+    fn an_overdue_point_may_exceed_only_the_default_bound() {
+        for (bound, needed, third) in [(2, 6, 15), (2, 20, 2), (3, 6, 3)] {
+            let (mut overruns, key) = (Overruns::default(), (Vec::new(), SECOND * bound));
+            for expected in [bound, bound, third] {
+                assert_eq!(overruns.bound(&key), SECOND * expected);
+                overruns.record(key.clone(), SECOND, SECOND * needed, Instant::now());
+            }
+            overruns.forget(&key);
+            assert_eq!(overruns.bound(&key), key.1);
+        }
     }
 
     #[test]

@@ -25,8 +25,10 @@ mod standby;
 mod survey;
 mod table;
 mod task_options;
+mod traces;
 mod transfer;
 mod unmount;
+mod version;
 
 pub use api::Volumes;
 pub use containers::{Container, Containers, Events, Mounts};

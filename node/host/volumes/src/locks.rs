@@ -74,7 +74,7 @@ impl VolumeTable {
             let why = match self.mark(&name) {
                 Some(Mark::Incoming(_)) => "it is being copied from another node",
                 Some(mark) if mark.is_retired() => {
-                    "a promoted standby copy has replaced it; `shoal volume backup` can read it"
+                    "a promoted standby copy or other data has replaced it; `shoal volume backup` can read it"
                 }
                 Some(Mark::Outgoing(_)) => "its data has moved to another node, or is moving",
                 _ if self.locks.replacing.lock().contains(&name) => "it is being restored",

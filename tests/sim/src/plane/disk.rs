@@ -1,6 +1,7 @@
 //! A node's volumes and host paths. Their contents are numbered records.
 
 use shoal_api_types::labels::ServiceOptions;
+use shoal_raft_objects::standby::VolumeVersion;
 use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{FoundVolume, Task, VolumeQuery, generated_prefix};
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ pub struct Volume {
     /// Set when a standby copy first needs it.
     pub identity: Option<u64>,
     pub is_filled: bool,
+    pub sequence: u64,
 }
 
 /// With the id of the move that has set it.
@@ -34,6 +36,14 @@ impl Volume {
             is_filled: true,
             ..Self::default()
         }
+    }
+
+    pub fn version(&self) -> Option<VolumeVersion> {
+        Some(VolumeVersion {
+            id: self.identity?.to_string(),
+            sequence: self.sequence,
+            ..VolumeVersion::default()
+        })
     }
 
     pub fn is_locked(&self) -> bool {
@@ -59,10 +69,20 @@ pub fn mounts(task: &Task) -> Vec<(String, bool)> {
 }
 
 impl Disk {
-    /// Creates the missing volumes of a new container. False if the managers expect one of them to exist.
+    /// Creates the missing volumes of a new container. False if the managers expect one of them to exist, or to be newer.
     pub fn create(&mut self, task: &Task) -> bool {
         if !task.existing_volumes.iter().all(|name| self.0.contains_key(name)) {
             return false;
+        }
+        for (name, newest) in &task.volume_versions {
+            if self
+                .0
+                .get(name)
+                .and_then(Volume::version)
+                .is_some_and(|own| own.is_behind(newest))
+            {
+                return false;
+            }
         }
         for (name, _) in mounts(task) {
             self.0.entry(name).or_default();

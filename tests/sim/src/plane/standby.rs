@@ -2,10 +2,11 @@
 //!
 //! Every decision is made by `core/cluster/standby`, unless a test sets a [`Flaw`].
 
+mod owner;
+
 use crate::plane::disk::Volume;
 use crate::plane::world::World;
-use shoal_api_types::swarm::StandbyProblem;
-use shoal_api_types::transfer::VolumeIdentity;
+use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind};
 use shoal_node_core_cluster::standby::rules::{self, Peer};
 use shoal_node_core_cluster::standby::{orders, report};
 use shoal_raft_objects::standby::Point;
@@ -49,6 +50,14 @@ pub struct Node {
     pub kept: Vec<(String, Vec<u64>)>,
     /// The daemon does not run, while containers may.
     pub is_stopped: bool,
+    /// Leases are renewed meanwhile.
+    pub has_renewer: bool,
+    /// No round succeeds. Containers still acknowledge writes, so only their leases stop them.
+    pub is_disk_dead: bool,
+    /// The standby copies that were set aside.
+    pub spared: Vec<Snapshot>,
+    /// Until then the owner's tasks are known to run without its daemon.
+    without_daemon: Time,
     orders: Vec<StandbyOrder>,
     booted: Time,
     /// The last grant, or the daemon's start.
@@ -83,9 +92,16 @@ struct Message {
 
 enum Body {
     Round(Snapshot),
-    /// With the time at which the request was sent.
-    Renew(Time),
+    /// With the time at which the request was sent, and the lease if no daemon runs.
+    Renew(Time, Duration),
     Grant(Time),
+}
+
+fn named(kind: StandbyProblemKind) -> StandbyProblem {
+    StandbyProblem {
+        kind,
+        message: kind.name().into(),
+    }
 }
 
 fn disk<'a>(world: &'a mut World, id: &NodeId) -> &'a mut BTreeMap<String, Volume> {
@@ -99,17 +115,22 @@ impl Standbys {
             let (mut node, host) = (self.nodes.remove(&id).unwrap_or_default(), &world.hosts[&id]);
             let (runs, is_connected) = (host.alive && !node.is_stopped, host.connected);
             if !host.alive {
-                node.booted = world.now;
+                (node.booted, node.has_renewer) = (world.now, false);
             }
+            let renews = runs || (node.has_renewer && !node.is_disk_dead);
             let arrived = self
                 .in_flight
                 .extract_if(.., |(at, to, _)| *to == id && *at <= world.now);
             for (_, _, message) in arrived.collect::<Vec<_>>() {
-                let is_lost = !runs || self.cuts.contains(&(message.from.node.clone(), id.clone()));
+                let listens = runs || (renews && matches!(message.body, Body::Grant(_)));
+                let is_lost = !listens || self.cuts.contains(&(message.from.node.clone(), id.clone()));
                 self.receive(world, (&id, &mut node), message, is_lost);
             }
+            if renews {
+                self.send_renewals(world, &id, &node);
+            }
             match runs {
-                true => self.send_rounds(world, &id, &mut node),
+                true => self.send_rounds(world, &id, &mut node, None),
                 false => node.granted = world.now,
             }
             match runs && is_connected {
@@ -143,45 +164,6 @@ impl Standbys {
         ));
     }
 
-    fn send_rounds(&mut self, world: &mut World, id: &NodeId, node: &mut Node) {
-        let now = world.now;
-        for order in node
-            .orders
-            .iter()
-            .filter(|order| order.duty == Duty::Send && !order.peer.is_empty())
-        {
-            if !order.tasks.is_empty() {
-                self.send(world, id, order, Body::Renew(now));
-            }
-            let round = node.rounds.entry(order.id.clone()).or_default();
-            if now.since(round.0) < order.settings.interval {
-                continue;
-            }
-            let mut snapshot = Snapshot::default();
-            let point = &mut snapshot.point;
-            (point.epoch, point.generation, point.taken_at) = (order.epoch, order.generation, now);
-            for (name, volume) in disk(world, id)
-                .iter_mut()
-                .filter(|(name, _)| order.volumes.contains(name))
-            {
-                self.identities += 1;
-                let id = volume.identity.get_or_insert(self.identities).to_string();
-                point.identities.insert(
-                    name.clone(),
-                    VolumeIdentity {
-                        id,
-                        filled: volume.is_filled,
-                    },
-                );
-                snapshot.volumes.insert(name.clone(), volume.records.clone());
-            }
-            *round = (now, rules::check_source(order, None, &point.identities).err());
-            if round.1.is_none() {
-                self.send(world, id, order, Body::Round(snapshot));
-            }
-        }
-    }
-
     fn receive(
         &mut self,
         world: &mut World,
@@ -195,9 +177,11 @@ impl Standbys {
                 Body::Round(new) if rules::accepts_round(order, from) => {
                     let old = node.copies.get(&order.id);
                     // A node has one round at a time, so none overtakes another.
-                    if old.is_some_and(|old| old.point.taken_at > new.point.taken_at)
-                        || rules::check_source(order, old.map(|old| &old.point), &new.point.identities)
-                            .is_err()
+                    if old.is_some_and(|old| {
+                        (old.point.taken_at, old.point.stopped_tasks.len())
+                            >= (new.point.taken_at, new.point.stopped_tasks.len())
+                    }) || rules::check_source(order, old.map(|old| &old.point), &new.point.identities)
+                        .is_err()
                     {
                         continue;
                     }
@@ -212,9 +196,16 @@ impl Standbys {
                         }
                         _ => continue,
                     }
+                    node.spared.extend(
+                        old.filter(|old| !rules::succeeds(&new.point, &old.point, order.replaced))
+                            .cloned(),
+                    );
                     node.copies.insert(order.id.clone(), new);
                 }
-                Body::Renew(sent) if !is_lost => {
+                Body::Renew(sent, lease) if !is_lost => {
+                    if from.is_named_by(order) {
+                        node.without_daemon = world.now.after(*lease);
+                    }
                     let is_flawed =
                         flaw == Some(Flaw::FenceStillRenews) && matches!(order.duty, Duty::Fence(_));
                     if rules::grants_renewal(order, from) || is_flawed {
@@ -245,6 +236,12 @@ impl Standbys {
             node.session.orders = Some((self.arrival(world), orders(&world.state, id)));
         }
         if let Some((_, new)) = node.session.orders.take_if(|(at, _)| *at <= now) {
+            // New versions alone start no round.
+            for old in &mut node.orders {
+                if let Some(same) = new.iter().find(|new| (&new.id, new.duty) == (&old.id, old.duty)) {
+                    old.versions.clone_from(&same.versions);
+                }
+            }
             for order in new
                 .iter()
                 .filter(|order| !node.orders.contains(order))
@@ -291,7 +288,11 @@ impl Standbys {
 
     fn carry_out(&self, world: &mut World, id: &NodeId, node: &mut Node, order: &StandbyOrder) {
         let mut copy = match order.duty {
-            Duty::Discard => return drop(node.copies.remove(&order.id)),
+            Duty::Discard => {
+                return node
+                    .spared
+                    .extend(node.copies.remove(&order.id).filter(|_| order.spares));
+            }
             Duty::Activate if node.copies.contains_key(&order.id) => node.copies.remove(&order.id),
             Duty::Retire => None,
             _ => return,
@@ -333,11 +334,13 @@ impl Standbys {
             point,
             quiet: since(node.granted),
             done: true,
-            problem: node
-                .rounds
-                .get(&order.id)
-                .filter(|_| order.duty == Duty::Send)
-                .and_then(|round| round.1.clone()),
+            problem: match order.duty {
+                Duty::Send => owner::problem(world, id, node, order),
+                Duty::Receive { .. } | Duty::Fence(_) if node.without_daemon > world.now => {
+                    Some(named(StandbyProblemKind::DaemonStopped))
+                }
+                _ => None,
+            },
             ..order.report()
         }
     }

@@ -9,8 +9,11 @@ use crate::images::deploy;
 use crate::ledger::Ledger;
 use async_trait::async_trait;
 use shoal_api_backend::{Error, ReplicaMoves, Result, Services, UpdateService};
+use shoal_api_types::labels::VOLUME_LEAVE;
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
+use shoal_node_core_cluster::data::protection;
+use shoal_node_core_cluster::standby::layout;
 use shoal_node_core_cluster::{
     allocator, closed_ports, defaults, explain, node_loss, secret_versions, validate, volumes,
 };
@@ -62,10 +65,14 @@ impl Services for Control {
         }
         let id = ServiceId::draw(&mut Ids);
         let mut notes = crate::volumes::before_write(&self.manager, &spec).await?;
+        // After the survey, so that data which was removed passes on no policy.
+        let kept = protection::apply(&self.manager.ledger.current().await?, None, &mut spec, false);
+        notes.extend(kept.map_err(|why| invalid_argument(&why))?);
         let decide = |state| self.creation(state, &id, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
         notes.extend(ingress::check::warning(&self.manager.ledger.state(), &id));
         notes.extend(closed_ports::warnings(&self.manager.ledger.state(), &spec));
+        notes.extend(layout::warning(&self.manager.ledger.state(), &spec));
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
             warnings: with_warnings(labels::service_warnings(&spec, None), warning, notes),
@@ -76,17 +83,33 @@ impl Services for Control {
         &self,
         id: &str,
         options: UpdateService,
-        spec: api::ServiceSpec,
+        mut spec: api::ServiceSpec,
     ) -> Result<api::ServiceUpdateResponse> {
-        let old = find_service(&self.manager.ledger.state(), id).ok();
+        let state = self.manager.ledger.current().await?;
+        let old = find_service(&state, id).ok();
+        let mut previous = old.as_ref().and_then(|old| old.previous_spec.clone());
+        let kept = match (&old, options.rollback.as_str(), &mut previous) {
+            (Some(old), "previous", Some(previous)) => {
+                Vec::from_iter(protection::roll_back(&old.spec, previous))
+            }
+            (Some(old), "" | "none", _) => {
+                protection::apply(&state, Some(&old.spec), &mut spec, options.end_protection)
+                    .map_err(|why| invalid_argument(&why))?
+            }
+            _ => Vec::new(),
+        };
+        if let Some(previous) = &mut previous {
+            take_confirmation(&spec, previous);
+        }
         let next = match options.rollback.as_str() {
-            "previous" => old.as_ref().and_then(|old| old.previous_spec.as_ref()),
+            "previous" => previous.as_ref(),
             _ => Some(&spec).filter(|spec| within_limits(spec, None).is_ok()),
         };
         let mut notes = match next {
             Some(next) => crate::volumes::before_write(&self.manager, next).await?,
             None => Vec::new(),
         };
+        notes.extend(kept);
         if old.as_ref().is_some_and(|old| old.stopped) {
             notes.push("the service was stopped, and this update starts it".into());
         }
@@ -99,6 +122,7 @@ impl Services for Control {
             next.into_iter()
                 .flat_map(|next| closed_ports::warnings(&self.manager.ledger.state(), next)),
         );
+        notes.extend(next.and_then(|next| layout::warning(&self.manager.ledger.state(), next)));
         Ok(api::ServiceUpdateResponse {
             warnings: with_warnings(
                 match options.rollback.as_str() {
@@ -231,6 +255,16 @@ impl Control {
                         format!("service {} does not have a previous spec", service.id),
                     )
                 })?;
+                protection::roll_back(&service.spec, &mut changed.spec);
+                // Nodes read it too. Without a new one, the previous spec returns unchanged.
+                if spec
+                    .labels
+                    .get(VOLUME_LEAVE)
+                    .is_some_and(|new| Some(new) != service.spec.labels.get(VOLUME_LEAVE))
+                {
+                    take_confirmation(&spec, &mut changed.spec);
+                    within_limits(&changed.spec, service.previous_spec.as_ref())?;
+                }
                 validate::references(&state, &changed.spec.task_template)
                     .map_err(|e| invalid_argument(&e.to_string()))?;
                 require_ingress(&state, &changed.spec, Some(&service.spec))?;
@@ -268,6 +302,14 @@ impl Control {
             retry += 1;
         }
     }
+}
+
+/// Only its own request confirms a rollback. The previous spec's label was about the data as it was then.
+fn take_confirmation(request: &ServiceSpec, previous: &mut ServiceSpec) {
+    match request.labels.get(VOLUME_LEAVE) {
+        Some(names) => previous.labels.insert(VOLUME_LEAVE.into(), names.clone()),
+        None => previous.labels.remove(VOLUME_LEAVE),
+    };
 }
 
 fn with_warnings(mut warnings: Slice<String>, trust: Option<String>, data: Vec<String>) -> Slice<String> {

@@ -48,6 +48,7 @@ fn label(reason: StopReason) -> &'static str {
         StopReason::Moved => "moved",
         StopReason::RunEnded => "run-ended",
         StopReason::ServiceStopped => "service-stopped",
+        StopReason::DataBehind => "data-behind",
         StopReason::Promoted => "promoted",
         StopReason::Unknown => "unknown",
     }

@@ -17,7 +17,8 @@ fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a A
     let is_awaited = |old: &Task| match is_on_lost_node(state, old) {
         true => node_loss::delay(state, old).is_some(),
         // It has not started, and a node with a hung disk may never report its end.
-        false => old.stop_reason != Some(StopReason::NodeCondition),
+        false if old.stop_reason == Some(StopReason::NodeCondition) => false,
+        false => !crate::standby::tasks::is_superseded(state, old),
     };
     relatives(state, new).filter(move |old| {
         !is_wanted(old) && occupies(old) && (old.node_id == new.node_id || is_awaited(old))

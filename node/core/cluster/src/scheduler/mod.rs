@@ -24,7 +24,7 @@ use crate::memory::Memory;
 use crate::orchestrator::succession;
 use crate::task::{PENDING, is_lost, is_wanted};
 use crate::volumes;
-use crate::{moves, node_loss, standby};
+use crate::{data, moves, node_loss, standby};
 use filter::Pipeline;
 use retry::Retry;
 use shoal_raft_objects::{ConditionKind, Node, NodeId, ServiceId, Task, TaskId, TaskState};
@@ -174,7 +174,9 @@ fn place_alone(draft: &mut Draft<'_>, memory: &mut Memory, task: &Arc<Task>) {
 fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, binding: &volumes::Binding) {
     let is_data_lost = binding.is_for_data() && binding.nodes.iter().all(|node| is_lost(Some(node)));
     let advice = is_data_lost
-        .then(|| standby::advice(draft.state(), task))
+        .then(|| {
+            standby::advice(draft.state(), task).or_else(|| data::advice_for_anonymous(draft.state(), task))
+        })
         .flatten();
     let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
     if binding.nodes.is_empty() {
@@ -321,6 +323,7 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) 
     let obstacle = succession::obstacle(state, task, node)
         .or_else(|| moves::hold(state, task))
         .or_else(|| standby::tasks::hold(state, task, &node.id))
+        .or_else(|| Some(data::missing(state, task, Some(&node.id))?.message))
         .or_else(|| volumes::obstacle(state, task, &node.id));
     if let Some(reason) = obstacle {
         return refuse(draft, task, &Reasons::new(&reason, &reason));
@@ -336,6 +339,7 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) 
     task.status.message = "scheduler assigned task to node".into();
     task.status.err.clear();
     task.generic = filter::resources::given(&task, node, memory.fleet.load(&node.id));
+    task.volume_versions = standby::tasks::versions(draft.state(), &task);
     task.existing_volumes = volumes::records::claim(draft, &task);
     memory.fleet.occupy(&task);
     draft.update_task(task);

@@ -1,6 +1,6 @@
 //! The choice of a standby, and its replacement.
 
-use super::{discard, is_lost, is_source_broken, members, moves_of, tasks};
+use super::{discard, has_failed, is_source_broken, layout, members, moves_of, tasks};
 use crate::moves::{Member, check_external, check_fit, node_or_removed};
 use crate::scheduler::{Load, is_impaired, load_without};
 use crate::volumes::{is_ruled_out, records};
@@ -31,7 +31,7 @@ pub(super) fn maintain(
         set_aside(record);
     }
     // Nothing could fill a new copy.
-    if is_lost(state, &record.owner) || is_source_broken(state, record) {
+    if has_failed(state, record) || is_source_broken(state, record) {
         return None;
     }
     let members = members(state, record);
@@ -119,6 +119,7 @@ pub(super) fn choose(
             // These two have most of the data already.
             moves_of(state, record).all(|moving| moving.source != node.id),
             record.former.as_ref().is_none_or(|former| former.node != node.id),
+            record.settings.max_loss.is_some() && layout::is_needed_for_quorum(state, &node.id),
             is_impaired(node),
             // A leftover volume would block a move there.
             copies.any(|copy| copy.state != CopyState::Removed),

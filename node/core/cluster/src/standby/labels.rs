@@ -1,6 +1,8 @@
 //! Keeps one record for each labelled data set.
 
-use super::{is_lost, is_source_broken, members, owned_by, owner_has_data, remove, set_owner};
+use super::{
+    follow_volumes, has_failed, is_lost, is_source_broken, members, owned_by, owner_has_data, remove,
+};
 use crate::draft::Draft;
 use crate::moves::{DataSet, data_sets, has_data};
 use crate::volumes::{self, records};
@@ -76,7 +78,7 @@ fn records_for(state: &State, set: &DataSet, ids: &mut dyn IdSource) -> Option<V
         },
     };
     if record.owner != *node {
-        set_owner(&mut record, node.clone());
+        follow_volumes(state, &mut record, node.clone());
     }
     record.settings = settings;
     set_members(state, &mut record, set)?;
@@ -164,7 +166,7 @@ fn set_volumes(state: &State, record: &mut Standby, set: &DataSet) {
 
 /// Whether the owner certainly has all the data of the copies.
 fn is_redundant(state: &State, record: &Standby) -> bool {
-    record.phase == Phase::Copying && !is_lost(state, &record.owner) && !is_source_broken(state, record)
+    record.phase == Phase::Copying && !has_failed(state, record) && !is_source_broken(state, record)
 }
 
 /// Follows volumes that have moved without a service, and ends a record that is no longer wanted.
@@ -184,7 +186,7 @@ pub(super) fn review(state: &State, record: &mut Standby) {
         });
         let newest = found.max_by_key(|copy| copy.epoch).map(|copy| copy.node.clone());
         if let Some(node) = newest {
-            set_owner(record, node);
+            follow_volumes(state, record, node);
         }
     }
     if is_unwanted(state, record) {

@@ -2,11 +2,16 @@
 //!
 //! It runs before the other deciders, so that it sees only committed nodes, tasks and volume records.
 
-use super::{choice, is_lost, labels, orders, owner_has_data, promotion, tasks};
+use super::{
+    choice, has_failed, is_disk_dead, is_lost, labels, members, orders, owner_has_data, owner_reports,
+    promotion, status, tasks,
+};
 use crate::draft::Draft;
+use crate::node_loss::Policy;
 use crate::task::occupies;
 use crate::{lease, moves};
 use shoal_api_types::labels::STANDBY;
+use shoal_api_types::swarm::StandbyProblemKind::SourceBehind;
 use shoal_raft_objects::standby::{Fence, FenceCause, Phase};
 use shoal_raft_objects::{
     Event, FeatureLevel, IdSource, Kind, NodeId, Now, Object, Role, Standby, StandbyId, Time, Write,
@@ -18,6 +23,10 @@ use std::time::Duration;
 
 /// Between two looks at a record that waits for a suitable node, which any change in the cluster may bring.
 const RETRY: Duration = Duration::from_secs(2);
+/// A process that waits for a dead disk never ends, so a user's promotion waits only so long for a task without a lease.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for a node to list a volume that it has set aside.
+const LISTING_DELAY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Memory {
@@ -62,8 +71,14 @@ impl Memory {
             }
             (old, Object::Standby(new)) => {
                 changed.records.insert(new.id.clone());
-                let outline =
-                    |record: &Standby| (record.epoch, record.phase, super::whole_copy(record).is_some());
+                let outline = |record: &Standby| {
+                    (
+                        record.epoch,
+                        record.phase,
+                        super::whole_copy(record).is_some(),
+                        owner_reports(record, &[SourceBehind]),
+                    )
+                };
                 if let Some(Object::Standby(old)) = old
                     && (outline(old), &old.volumes, &old.retired)
                         != (outline(new), &new.volumes, &new.retired)
@@ -176,7 +191,7 @@ fn advance_record(
         }
         Phase::Copying => match choice::maintain(draft.state(), &mut record, &mut memory.refusals, now) {
             Some(due) if due > now => wake_at = Some(due),
-            None if lost_since.is_none() || record.settings.max_loss.is_none() => wake_at = None,
+            None if !has_failed(view, &record) || record.settings.max_loss.is_none() => wake_at = None,
             _ => {}
         },
         Phase::Fencing(fence) if !promotion::is_allowed(view, &record, fence.cause) => {
@@ -206,6 +221,7 @@ fn advance_record(
             None if record.copy.is_none() => record.phase = Phase::Copying,
             _ => promotion::resume_stopped(draft, &record, ids),
         },
+        Phase::Removing if lists_volumes(view, &record, now) => {}
         Phase::Removing if is_stored && record.discarded.is_empty() && record.retired.is_empty() => {
             let (kind, touched) = (Kind::Standby, Some(record.meta.touched));
             draft.append(vec![Write::Delete {
@@ -220,7 +236,16 @@ fn advance_record(
     wake_at
 }
 
-/// The time from which no leased task can write on the owner. An owner that is up has to report the end of all tasks.
+/// A record stays until a user has removed the volumes that were set aside.
+fn lists_volumes(state: &State, record: &Standby, now: Time) -> bool {
+    let is_recent = now.since(record.meta.changed) < LISTING_DELAY;
+    record
+        .kept
+        .iter()
+        .any(|kept| is_recent || status::exists(state, kept))
+}
+
+/// The time from which no leased task can write on the owner. One that works has to report the end of all tasks.
 fn writers_end(
     state: &State,
     record: &Standby,
@@ -229,7 +254,17 @@ fn writers_end(
     lost_since: Option<Time>,
 ) -> Option<Time> {
     let Some(lost_since) = lost_since else {
-        return tasks::on_owner(state, record).next().is_none().then_some(seen);
+        if fence.cause != FenceCause::Automatic && tasks::on_owner(state, record).next().is_none() {
+            return Some(seen);
+        }
+        // The managers have refused renewals only since the fence. Even without tasks, a stalled disk gets a lease to recover.
+        let running = tasks::on_owner(state, record).map(|task| task.lease.unwrap_or(STOP_TIMEOUT));
+        let members = members(state, record);
+        let leases = members
+            .iter()
+            .filter_map(|member| Policy::of(&member.service.spec).lease());
+        let longest = running.chain(leases).max().unwrap_or_default();
+        return is_disk_dead(state, record).then(|| seen.after(lease::with_margin(longest)));
     };
     let Some(lease) = tasks::longest_lease(state, record) else {
         return Some(seen);
@@ -241,13 +276,15 @@ fn writers_end(
 /// Drops the parts of removed nodes, finished retirements, and a measurement that a returned owner has made void.
 fn forget_finished(state: &State, record: &mut Standby) {
     let exists = |node: &NodeId| state.node(node).is_some();
+    let has_failed = has_failed(state, record);
     for copy in [&mut record.copy, &mut record.former] {
         copy.take_if(|copy| !exists(&copy.node));
-        if let Some(copy) = copy.as_mut().filter(|_| !is_lost(state, &record.owner)) {
+        if let Some(copy) = copy.as_mut().filter(|_| !has_failed) {
             copy.lag = None;
         }
     }
     record.discarded.retain(|node, _| exists(node));
+    record.spared.retain(exists);
     record.retired.retain_mut(|retired| {
         retired.volumes = orders::to_retire(state, retired);
         let mut tasks = retired.tasks.iter().filter_map(|id| state.task(id));

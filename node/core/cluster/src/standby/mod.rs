@@ -11,6 +11,7 @@
 
 mod choice;
 mod labels;
+pub mod layout;
 mod leader;
 mod orders;
 mod promotion;
@@ -27,12 +28,14 @@ pub(crate) use orders::{concerned_nodes, templates};
 pub use report::report;
 pub use requests::{Promotion, promote, reset};
 pub(crate) use status::advice;
-pub use status::statuses;
+pub use status::{ended, statuses};
 
 use crate::moves::{self, Member, has_data};
-use shoal_api_types::swarm::StandbyProblemKind::{SourceMissing, SourceRecreated};
-use shoal_raft_objects::standby::{Phase, StandbyCopy};
-use shoal_raft_objects::{NodeId, ReplicaMove, Standby, Write};
+use shoal_api_types::swarm::StandbyProblemKind::{
+    self, SourceBehind, SourceFailed, SourceMissing, SourceRecreated,
+};
+use shoal_raft_objects::standby::{Phase, StandbyCopy, Versions};
+use shoal_raft_objects::{ConditionKind, NodeId, ReplicaMove, Standby, Write};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -101,10 +104,31 @@ fn owner_has_data(state: &State, record: &Standby) -> bool {
         .any(|name| has_data(state, name, &record.owner))
 }
 
-/// Whether a volume is missing or was recreated, so that only the copy may have its data.
+fn owner_reports(record: &Standby, kinds: &[StandbyProblemKind]) -> bool {
+    record
+        .owner_problem
+        .as_ref()
+        .is_some_and(|problem| kinds.contains(&problem.kind))
+}
+
+const BROKEN: [StandbyProblemKind; 3] = [SourceMissing, SourceRecreated, SourceBehind];
+
+/// The volumes may have a disk of their own, which the node's conditions do not cover.
+fn is_disk_dead(state: &State, record: &Standby) -> bool {
+    owner_reports(record, &[SourceFailed])
+        || state
+            .node(&record.owner)
+            .is_some_and(|node| node.has_condition(ConditionKind::DiskHung))
+}
+
+/// Whether the owner cannot serve the data at present.
+fn has_failed(state: &State, record: &Standby) -> bool {
+    is_lost(state, &record.owner) || is_disk_dead(state, record)
+}
+
+/// Whether a volume is missing, behind or recreated, so that only the copy may have its data.
 fn is_source_broken(state: &State, record: &Standby) -> bool {
-    let kind = record.owner_problem.as_ref().map(|problem| problem.kind);
-    matches!(kind, Some(SourceMissing | SourceRecreated))
+    owner_reports(record, &BROKEN)
         || !record
             .volumes
             .iter()
@@ -120,7 +144,30 @@ fn whole_copy(record: &Standby) -> Option<&StandbyCopy> {
         .find(|copy| copy.point.is_some())
 }
 
+/// The versions that the owner's volumes must have reached.
+fn newest_versions(record: &Standby) -> Versions {
+    let point = whole_copy(record).and_then(|copy| copy.point.as_ref());
+    rules::required_versions(point, record.epoch, record.replaced)
+}
+
+/// The epoch from which on the owner has all writes of `copy`. There is none once a user has given up one of its volumes.
+fn replaced(state: &State, record: &Standby, copy: &StandbyCopy) -> u64 {
+    let mut names = copy.point.iter().flat_map(|point| point.identities.keys());
+    match names.any(|name| !record.volumes.contains(name) && !has_data(state, name, &record.owner)) {
+        true => u64::MAX,
+        false => record.replaced,
+    }
+}
+
 fn discard(record: &mut Standby, copy: Option<StandbyCopy>) {
+    let is_replaced = |copy: &&StandbyCopy| {
+        copy.point
+            .as_ref()
+            .is_some_and(|point| point.epoch < record.replaced)
+    };
+    record
+        .spared
+        .extend(copy.as_ref().filter(is_replaced).map(|copy| copy.node.clone()));
     record
         .discarded
         .extend(copy.map(|copy| (copy.node, copy.generation)));
@@ -139,6 +186,16 @@ fn set_owner(record: &mut Standby, node: NodeId) {
     (record.owner, record.phase, record.owner_problem) = (node, Phase::Copying, None);
     record.plain_writers.clear();
     record.epoch += 1;
+}
+
+/// Begins an epoch on the node that has the volumes now. Only a move has brought all writes there.
+fn follow_volumes(state: &State, record: &mut Standby, node: NodeId) {
+    let is_moved = !owner_reports(record, &BROKEN)
+        && moves_of(state, record).any(|moving| moving.source == node || moving.target == node);
+    set_owner(record, node);
+    if !is_moved {
+        record.replaced = record.epoch;
+    }
 }
 
 /// It is refused if the record has changed since it was read.

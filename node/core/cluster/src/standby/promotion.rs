@@ -19,7 +19,7 @@ pub(super) fn is_allowed(state: &State, record: &Standby, cause: FenceCause) -> 
     let is_lost = is_lost(state, &record.owner);
     match cause {
         FenceCause::Automatic => {
-            is_lost
+            super::has_failed(state, record)
                 && refusal::delay(state, record).is_none()
                 && refusal::check_automatic(state, record).is_ok()
         }

@@ -1,11 +1,14 @@
 //! The conditions of a promotion. Each refusal is a text for users, without figures that change by themselves.
 
-use super::{choice, is_lost, is_source_broken, members, moves_of, node_name, tasks, whole_copy};
+use super::{
+    choice, is_disk_dead, is_lost, is_source_broken, members, moves_of, node_name, tasks, whole_copy,
+};
 use crate::lease;
 use crate::moves::node_or_removed;
 use crate::volumes::records;
 use shoal_api_types::durations;
 use shoal_api_types::labels::{FAILOVER, FAILOVER_MAX_LOSS, STANDBY};
+use shoal_api_types::swarm::StandbyProblemKind;
 use shoal_raft_objects::standby::{Point, StandbyCopy};
 use shoal_raft_objects::{Availability, CopyState, MoveOutcome, MovePhase, Standby};
 use shoal_raft_store::State;
@@ -14,7 +17,7 @@ use shoal_raft_store::State;
 pub(super) fn check<'a>(state: &State, record: &'a Standby) -> Result<(&'a StandbyCopy, &'a Point), String> {
     let whole = whole_copy(record).and_then(|copy| Some((copy, copy.point.as_ref()?)));
     // After a move to the standby's node, the former copy is lost with the owner.
-    let whole = whole.filter(|(copy, _)| copy.node != record.owner || !is_lost(state, &copy.node));
+    let whole = whole.filter(|(copy, _)| copy.node != record.owner || !super::has_failed(state, record));
     let (copy, point) = whole.ok_or("there is no complete standby copy")?;
     let node = node_name(state, &copy.node);
     if is_lost(state, &copy.node) {
@@ -56,14 +59,29 @@ pub(super) fn check<'a>(state: &State, record: &'a Standby) -> Result<(&'a Stand
 pub(super) fn delay(state: &State, record: &Standby) -> Option<&'static str> {
     let owner = state
         .node(&record.owner)
-        .filter(|node| node.spec.availability != Availability::Drain)?;
+        .filter(|node| node.spec.availability != Availability::Drain && !is_disk_dead(state, record))?;
     match owner.status.absence {
+        _ if runs_without_daemon(record) => Some("its tasks are still running, without its daemon"),
+        None if has_all_writes(state, record) => None,
         None => Some("the node announced its shutdown"),
         Some(_) => owner.hold().map(|hold| hold.reason.text()),
     }
 }
 
-/// The conditions of an automatic promotion while the owner is lost, apart from a [`delay`].
+pub(super) fn runs_without_daemon(record: &Standby) -> bool {
+    let problem = record.copy.as_ref().and_then(|copy| copy.problem.as_ref());
+    problem.is_some_and(|problem| problem.kind == StandbyProblemKind::DaemonStopped)
+}
+
+/// Whether the owner has sent a point after it stopped its present tasks.
+pub(super) fn has_all_writes(state: &State, record: &Standby) -> bool {
+    let point = whole_copy(record).and_then(|copy| copy.point.as_ref());
+    let mut tasks = tasks::on_owner(state, record).peekable();
+    tasks.peek().is_some()
+        && point.is_some_and(|point| tasks.all(|task| point.stopped_tasks.contains(&task.id)))
+}
+
+/// The conditions of an automatic promotion once the owner has failed, apart from a [`delay`].
 pub(super) fn check_automatic(state: &State, record: &Standby) -> Result<(), String> {
     let (copy, point) = check(state, record)?;
     let max_loss = record.settings.max_loss.ok_or("failover is manual")?;

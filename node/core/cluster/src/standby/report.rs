@@ -1,10 +1,10 @@
 //! Stores the nodes' reports in the records.
 
-use super::{discard, node_name, orders, update};
+use super::{discard, node_name, orders, replaced, rules, status, update};
 use crate::lease;
 use crate::volumes::records;
 use shoal_api_types::swarm::{KeptVolume, StandbyProblem};
-use shoal_raft_objects::standby::Phase;
+use shoal_raft_objects::standby::{Phase, Point};
 use shoal_raft_objects::{CopyState, Duty, NodeId, Now, Standby, StandbyReport, Write};
 use shoal_raft_store::State;
 
@@ -33,7 +33,7 @@ pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) ->
                 .map(|name| shortened(name))
                 .collect();
         }
-        Duty::Receive { .. } | Duty::Fence(_) => store_point(&mut record, report, now),
+        Duty::Receive { .. } | Duty::Fence(_) => store_point(state, &mut record, report, now),
         Duty::Activate if report.done => (record.phase, record.copy) = (Phase::Copying, None),
         Duty::Activate => record
             .copy
@@ -52,24 +52,33 @@ pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) ->
                     .filter_map(|name| records::mark(state, name, node, CopyState::Removed)),
             );
         }
-        Duty::Discard if report.done => drop(record.discarded.remove(node)),
+        Duty::Discard if report.done => {
+            record.discarded.remove(node);
+            record.spared.remove(node);
+        }
         Duty::Retire | Duty::Discard | Duty::Keep => {}
     }
-    if report.done && matches!(report.duty, Duty::Activate | Duty::Retire) {
-        let kept = |name: &String| KeptVolume {
-            node: node_name(state, node).to_owned(),
-            name: shortened(name),
-        };
-        // The node lists those of earlier promotions too.
-        record.kept.retain(|old| old.node != node_name(state, node));
-        record.kept.extend(report.kept.iter().map(kept));
-        record.kept.drain(..record.kept.len().saturating_sub(LIST_MAX));
-    }
+    list_kept(state, &mut record, node_name(state, node), &report.kept);
     writes.extend((**stored != record).then(|| update(record)));
     writes
 }
 
-fn store_point(record: &mut Standby, report: &StandbyReport, now: Now) {
+fn list_kept(state: &State, record: &mut Standby, node: &str, names: &[String]) {
+    let kept = |name: &String| KeptVolume {
+        node: node.to_owned(),
+        name: shortened(name),
+    };
+    let reported: Vec<_> = names.iter().take(LIST_MAX).map(kept).collect();
+    if reported.iter().any(|kept| !record.kept.contains(kept)) {
+        record
+            .kept
+            .retain(|old| !reported.contains(old) && (old.node != node || status::exists(state, old)));
+        record.kept.extend(reported);
+        record.kept.drain(..record.kept.len().saturating_sub(LIST_MAX));
+    }
+}
+
+fn store_point(state: &State, record: &mut Standby, report: &StandbyReport, now: Now) {
     let Some(copy) = &mut record.copy else {
         return;
     };
@@ -83,8 +92,15 @@ fn store_point(record: &mut Standby, report: &StandbyReport, now: Now) {
         point
             .identities
             .retain(|name, identity| record.volumes.contains(name) && identity.id.len() <= TEXT_MAX);
+        point.versions.retain(|name, version| {
+            point.identities.contains_key(name) && version.id.len() + version.created_at.len() <= TEXT_MAX
+        });
+        point.stopped_tasks.truncate(LIST_MAX);
+        point.stopped_tasks.retain(|task| task.as_str().len() <= TEXT_MAX);
     }
-    let is_new = point != copy.point;
+    // Not by the whole point: managers of 0.4.0 drop some fields, and the record must remember a volume that has left it.
+    let key = |point: &Point| (point.epoch, point.taken_at);
+    let is_new = point.as_ref().map(key) != copy.point.as_ref().map(key);
     match record.phase {
         // The first response stays true: the standby's refusal is durable.
         Phase::Fencing(fence) if fence.quiet.is_some() && !is_new => return,
@@ -93,18 +109,27 @@ fn store_point(record: &mut Standby, report: &StandbyReport, now: Now) {
         _ => {}
     }
     if is_new || copy.taken.is_some() != report.age.is_some() {
-        (copy.point, copy.taken, copy.lag) = (point, report.age.map(|age| now.clock.before(age)), None);
+        (copy.taken, copy.lag) = (report.age.map(|age| now.clock.before(age)), None);
+    }
+    if is_new {
+        copy.point = point;
     }
     if let Phase::Fencing(fence) = &mut record.phase {
         let quiet = report.quiet.min(lease::without_drift(fence.managers_quiet));
         copy.lag = report.age.map(|age| lease::with_drift(age.saturating_sub(quiet)));
         fence.quiet = Some(report.quiet);
     }
-    if let Some(point) = &copy.point {
+    if let Some(point) = copy.point.clone() {
         if point.epoch == record.epoch {
             record.identities.clone_from(&point.identities);
         }
         let former = record.former.take();
+        if let Some(former) = &former
+            && let Some(last) = &former.point
+            && !rules::succeeds(&point, last, replaced(state, record, former))
+        {
+            record.spared.insert(former.node.clone());
+        }
         discard(record, former);
     }
 }

@@ -1,8 +1,8 @@
 //! Users' requests. Each returns the writes of one proposal, or the reason for its refusal.
 
 use super::{
-    choice, is_lost, is_source_broken, members, moves_of, node_name, promotion, refusal, remove, set_owner,
-    status, update,
+    choice, is_disk_dead, is_lost, is_source_broken, members, moves_of, node_name, promotion, refusal,
+    remove, set_owner, status, update,
 };
 use crate::moves::{has_data, node_or_removed};
 use shoal_api_types::labels::STANDBY;
@@ -45,7 +45,9 @@ pub fn promote(
     }
     let cause = match is_lost(state, &stored.owner) {
         true => Some(FenceCause::Manual),
-        false => is_source_broken(state, stored).then_some(FenceCause::DataLost),
+        false => {
+            (is_source_broken(state, stored) || is_disk_dead(state, stored)).then_some(FenceCause::DataLost)
+        }
     };
     let mut promotion = Promotion {
         response: PromoteResponse {
@@ -94,6 +96,9 @@ fn warnings(state: &State, record: &Standby, target: &NodeId) -> Vec<String> {
     if is_lost(state, &record.owner) && may_write {
         all.push(format!("if {owner} is only cut off, its containers still accept writes, which will be lost: make sure that it is off"));
     }
+    if !is_lost(state, &record.owner) && is_disk_dead(state, record) && may_write {
+        all.push(format!("containers on {owner} that cannot be stopped may accept writes again if its disk recovers: turn that host off"));
+    }
     if let Some(why) = refusal::delay(state, record).filter(|_| is_lost(state, &record.owner)) {
         all.push(format!("{owner} may return with all writes: {why}"));
     }
@@ -110,7 +115,7 @@ fn warnings(state: &State, record: &Standby, target: &NodeId) -> Vec<String> {
     all
 }
 
-/// Gives up the data that only a copy has: that of a missing or recreated volume, or of a removed service.
+/// Accepts volumes that are missing, behind or recreated, which sets their copy aside. Deletes the copy of a removed service.
 pub fn reset(state: &State, service: &str, slot: Option<u64>) -> Result<Vec<Write>, String> {
     let mut writes = Vec::new();
     for (stored, _) in find(state, service, slot)? {
@@ -122,13 +127,16 @@ pub fn reset(state: &State, service: &str, slot: Option<u64>) -> Result<Vec<Writ
         record.identities.clear();
         record.volumes.retain(|name| has_data(state, name, &stored.owner));
         set_owner(&mut record, stored.owner.clone());
+        if !is_unused {
+            record.replaced = record.epoch;
+        }
         if is_unused || record.volumes.is_empty() {
             remove(&mut record);
         }
         writes.push(update(record));
     }
     match writes.is_empty() {
-        true => Err("no volume is missing or was recreated, so there is nothing to reset".into()),
+        true => Err("no volume is missing, behind or recreated, so there is nothing to reset".into()),
         false => Ok(writes),
     }
 }

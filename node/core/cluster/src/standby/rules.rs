@@ -2,7 +2,7 @@
 
 use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind};
 use shoal_api_types::transfer::VolumeIdentity;
-use shoal_raft_objects::standby::Point;
+use shoal_raft_objects::standby::{Point, Versions};
 use shoal_raft_objects::{Duty, NodeId, StandbyOrder, TaskId};
 use std::collections::BTreeMap;
 
@@ -15,7 +15,15 @@ pub struct Peer {
 }
 
 impl Peer {
-    fn is_named_by(&self, order: &StandbyOrder) -> bool {
+    pub fn of(order: &StandbyOrder) -> Self {
+        Self {
+            node: order.peer.clone(),
+            epoch: order.epoch,
+            generation: order.generation,
+        }
+    }
+
+    pub fn is_named_by(&self, order: &StandbyOrder) -> bool {
         (&self.node, self.epoch, self.generation) == (&order.peer, order.epoch, order.generation)
     }
 }
@@ -57,9 +65,134 @@ pub fn check_source(
         let replica = &order.name;
         let message = format!(
             "volume {name} {what}, so the standby copy is no longer updated: return to the copy's data with \
-             `shoal service promote {replica}`, or give that up with `shoal service standby --reset {replica}`"
+             `shoal service promote {replica}`, or set that aside with `shoal service standby --reset {replica}`"
         );
         return Err(StandbyProblem { kind, message });
     }
     Ok(())
+}
+
+/// The versions that the owner of `epoch` must have reached, given the last point.
+pub fn required_versions(last: Option<&Point>, epoch: u64, replaced: u64) -> Versions {
+    let Some(last) = last.filter(|last| last.epoch >= replaced) else {
+        return Versions::new();
+    };
+    let mut versions = last.versions.clone();
+    if last.epoch != epoch {
+        // They may be by another node's clock.
+        versions
+            .values_mut()
+            .for_each(|version| version.created_at.clear());
+    }
+    versions
+}
+
+/// Refuses volumes that are older than their copy.
+pub fn check_versions(replica: &str, required: &Versions, found: &Versions) -> Result<(), StandbyProblem> {
+    let mut all = found.iter();
+    match all.find(|(name, own)| required.get(*name).is_some_and(|newest| own.is_behind(newest))) {
+        None => Ok(()),
+        Some((name, _)) => Err(StandbyProblem {
+            kind: StandbyProblemKind::SourceBehind,
+            message: format!(
+                "volume {name} is older than its standby copy, as if its disk was reverted: continue with the newer data \
+                 by `shoal service promote {replica}`, or with the older by `shoal service standby --reset {replica}`. \
+                 The other is kept"
+            ),
+        }),
+    }
+}
+
+/// Whether `new` descends from `last`, and so may overwrite it. `replaced` is that of [`StandbyOrder`].
+pub fn succeeds(new: &Point, last: &Point, replaced: u64) -> bool {
+    let (is_same_epoch, is_continued) = (new.epoch == last.epoch, last.epoch >= replaced);
+    let sequence = |point: &Point, name| point.versions.get(name).map(|version| version.sequence);
+    (is_same_epoch || is_continued)
+        && last
+            .identities
+            .iter()
+            .all(|(name, before)| match new.identities.get(name) {
+                Some(now) if now.id == before.id => {
+                    sequence(last, name).is_none() || sequence(new, name) > sequence(last, name)
+                }
+                // A move changes the id and the epoch, a restore in place only the id.
+                Some(_) => !is_same_epoch,
+                None => is_continued,
+            })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_raft_objects::standby::VolumeVersion;
+
+    fn point(epoch: u64, id: &str, created_at: &str, sequence: u64) -> Point {
+        let identity = VolumeIdentity {
+            id: id.into(),
+            filled: true,
+        };
+        let version = VolumeVersion {
+            id: id.into(),
+            created_at: created_at.into(),
+            sequence,
+        };
+        Point {
+            epoch,
+            identities: [("data".into(), identity)].into(),
+            versions: (sequence > 0)
+                .then(|| ("data".into(), version))
+                .into_iter()
+                .collect(),
+            ..Point::default()
+        }
+    }
+
+    #[test]
+    fn only_a_descendant_overwrites_a_point() {
+        let last = point(1, "a", "2025", 5);
+        let without_volume = Point {
+            epoch: 1,
+            ..Point::default()
+        };
+        for (case, new, replaced, is_behind, overwrites) in [
+            ("next", point(1, "a", "2025", 6), 1, false, true),
+            ("reverted", point(1, "a", "2025", 4), 1, true, false),
+            (
+                "reverted to before its id",
+                point(1, "b", "2025", 1),
+                1,
+                true,
+                false,
+            ),
+            (
+                "reverted to an earlier volume",
+                point(1, "b", "2024", 9),
+                1,
+                true,
+                false,
+            ),
+            ("reverted to 0.4.0", point(1, "a", "", 0), 1, false, false),
+            (
+                "reverted, promotion undone",
+                point(3, "a", "2025", 4),
+                1,
+                true,
+                false,
+            ),
+            ("reset", point(2, "a", "2025", 9), 2, false, false),
+            ("restored in place", point(1, "b", "2026", 1), 1, false, false),
+            ("restored elsewhere", point(2, "b", "2026", 1), 2, false, false),
+            ("moved to a slow clock", point(2, "b", "2024", 1), 1, false, true),
+            ("unmounted", without_volume.clone(), 1, false, true),
+            ("released", without_volume, u64::MAX, false, false),
+        ] {
+            let required = required_versions(Some(&last), new.epoch, replaced);
+            let found = (
+                check_versions("db.1", &required, &new.versions).is_err(),
+                succeeds(&new, &last, replaced),
+            );
+            assert_eq!(found, (is_behind, overwrites), "{case}");
+        }
+        assert!(succeeds(&last, &point(1, "a", "", 0), 0), "upgraded");
+    }
 }

@@ -1,7 +1,7 @@
 //! The records as users see them.
 
 use super::promotion::timestamp;
-use super::{choice, is_lost, labels, members, node_name, refusal, tasks, whole_copy};
+use super::{choice, has_failed, is_lost, labels, members, node_name, refusal, tasks, whole_copy};
 use crate::moves::{self, DataSet};
 use shoal_api_types::durations;
 use shoal_api_types::event::STACK;
@@ -43,6 +43,15 @@ pub fn statuses(state: &State, service: Option<&ServiceId>, now: Now) -> Vec<Sta
     }
     all.sort_by(|a, b| (&a.service, a.slot).cmp(&(&b.service, b.slot)));
     all
+}
+
+/// The standby copies that have ended, but still list volumes that were set aside.
+pub fn ended(state: &State, now: Now) -> Vec<StandbyStatus> {
+    let records = state
+        .standbys()
+        .iter()
+        .filter(|record| record.phase == Phase::Removing);
+    records.map(|record| of(state, record, now)).collect()
 }
 
 fn outline(state: &State, (service, slot): (String, u64), settings: Settings) -> StandbyStatus {
@@ -109,7 +118,7 @@ fn without_record(state: &State, service: &Service, settings: Settings, set: Dat
 
 pub(super) fn of(state: &State, record: &Standby, now: Now) -> StandbyStatus {
     // A former copy counts only if it is the one that would be promoted.
-    let is_needed = is_lost(state, &record.owner) || super::is_source_broken(state, record);
+    let is_needed = has_failed(state, record) || super::is_source_broken(state, record);
     let copy = whole_copy(record).filter(|_| is_needed).or(record.copy.as_ref());
     let point = copy.and_then(|copy| {
         let point = copy.point.as_ref()?;
@@ -178,12 +187,12 @@ pub(super) fn of(state: &State, record: &Standby, now: Now) -> StandbyStatus {
 }
 
 /// False once a user has removed the volume or its node.
-fn exists(state: &State, kept: &KeptVolume) -> bool {
+pub(super) fn exists(state: &State, kept: &KeptVolume) -> bool {
     let mut nodes = state.nodes().iter();
     nodes.any(|node| node.display_name() == kept.node && node.holds_volume(&kept.name, VolumeStorage::Local))
 }
 
-/// What a promotion waits for, or why there is none although the owner is lost.
+/// What a promotion waits for, or why there is none although the owner has failed.
 fn progress(state: &State, record: &Standby) -> Option<String> {
     let (owner, is_lost) = (node_name(state, &record.owner), is_lost(state, &record.owner));
     let standby = whole_copy(record).map_or("", |copy| node_name(state, &copy.node));
@@ -191,21 +200,28 @@ fn progress(state: &State, record: &Standby) -> Option<String> {
         Phase::Fencing(Fence { quiet: None, .. }) => {
             format!("the promotion waits for {standby} to confirm its copy")
         }
-        Phase::Fencing(_) => match tasks::longest_lease(state, record).filter(|_| is_lost) {
-            Some(lease) => format!(
-                "the copy on {standby} is promoted once the lease of {} has expired",
-                durations::short(lease)
-            ),
-            None if is_lost => format!("the copy on {standby} is being promoted"),
-            None => format!("the promotion waits for the tasks on {owner} to stop"),
-        },
+        Phase::Fencing(_) => {
+            match tasks::longest_lease(state, record).filter(|_| has_failed(state, record)) {
+                Some(lease) => format!(
+                    "the copy on {standby} is promoted once the lease of {} has expired",
+                    durations::short(lease)
+                ),
+                None if is_lost => format!("the copy on {standby} is being promoted"),
+                None => format!("the promotion waits for the tasks on {owner} to stop"),
+            }
+        }
         Phase::Activating { .. } if is_lost => {
             format!("{owner} went down while it activated the copy: bring it or the previous owner back")
         }
         Phase::Activating { .. } => format!("{owner} is activating the copy"),
-        Phase::Copying if is_lost => {
+        Phase::Copying if has_failed(state, record) => {
+            let extent = if refusal::has_all_writes(state, record) {
+                ", which has all writes"
+            } else {
+                ""
+            };
             let command = format!(
-                "`shoal service promote {}` switches to the standby copy on {standby}",
+                "`shoal service promote {}` switches to the standby copy on {standby}{extent}",
                 record.name
             );
             match (
@@ -227,10 +243,19 @@ fn progress(state: &State, record: &Standby) -> Option<String> {
 
 fn current_problem(state: &State, record: &Standby, members: &[moves::Member]) -> Option<StandbyProblem> {
     let of_copy = record.copy.as_ref().and_then(|copy| copy.problem.clone());
-    if is_lost(state, &record.owner) && !matches!(record.phase, Phase::Fencing(_)) {
+    let is_down = is_lost(state, &record.owner);
+    // The standby's report may precede a brief restart of the daemon, or outlast it.
+    let of_copy = of_copy.filter(|problem| is_down || problem.kind != DaemonStopped);
+    if is_down && !matches!(record.phase, Phase::Fencing(_)) && !refusal::runs_without_daemon(record) {
         return problem(PromotionRefused, progress(state, record)?);
-    } else if record.phase != Phase::Copying {
+    } else if is_down || record.phase != Phase::Copying {
         return of_copy;
+    } else if super::is_disk_dead(state, record) {
+        let owner = node_name(state, &record.owner);
+        return problem(
+            SourceFailed,
+            format!("the disk of {owner} has failed: {}", progress(state, record)?),
+        );
     } else if super::is_source_broken(state, record) {
         return record.owner_problem.clone();
     }

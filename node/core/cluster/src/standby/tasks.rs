@@ -1,9 +1,10 @@
 //! The effects of the records on tasks: their leases, their end after a promotion, and the start of their successors.
 
-use super::{is_lost, node_name, orders, owned_by, owner_has_data};
+use super::{is_lost, newest_versions, node_name, orders, owned_by, owner_has_data, owner_reports};
 use crate::task::occupies;
 use crate::volumes;
-use shoal_raft_objects::standby::{FenceCause, Phase};
+use shoal_api_types::swarm::StandbyProblemKind::SourceBehind;
+use shoal_raft_objects::standby::{FenceCause, Phase, Versions};
 use shoal_raft_objects::{NodeId, Standby, Task};
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -68,6 +69,23 @@ pub(crate) fn evicts(state: &State, task: &Task) -> bool {
             && !is_lost(state, &task.node_id))
 }
 
+/// The versions that the task's node must have. The node compares them, because its report may come after the task's start.
+pub(crate) fn versions(state: &State, task: &Task) -> Versions {
+    let records = owned_by(state, &task.node_id).filter(|record| !mounts(state, record, task).is_empty());
+    records.flat_map(|record| newest_versions(record)).collect()
+}
+
+pub(crate) fn is_behind(state: &State, task: &Task) -> bool {
+    occupies(task) && outdated_data(state, task, &task.node_id).is_some()
+}
+
+/// The report of `node` that the task's volumes are older than their copy.
+fn outdated_data(state: &State, task: &Task, node: &NodeId) -> Option<String> {
+    let mut records = owned_by(state, node).filter(|record| owner_reports(record, &[SourceBehind]));
+    let record = records.find(|record| !mounts(state, record, task).is_empty())?;
+    Some(record.owner_problem.as_ref()?.message.clone())
+}
+
 fn fence_cause(state: &State, task: &Task) -> Option<FenceCause> {
     owned_by(state, &task.node_id).find_map(|record| match record.phase {
         Phase::Fencing(fence) if involves(state, record, task) => Some(fence.cause),
@@ -86,12 +104,14 @@ pub(crate) fn hold(state: &State, task: &Task, node: &NodeId) -> Option<String> 
     });
     match promoted {
         Some(record) => Some(format!("the standby copy of {} is being promoted", record.name)),
-        None => retiring_volume(state, task, node).map(|name| {
-            format!(
-                "{} is setting its outdated volume {name} aside",
-                node_name(state, node)
-            )
-        }),
+        None => retiring_volume(state, task, node)
+            .map(|name| {
+                format!(
+                    "{} is setting its outdated volume {name} aside",
+                    node_name(state, node)
+                )
+            })
+            .or_else(|| outdated_data(state, task, node)),
     }
 }
 

@@ -9,11 +9,22 @@ use shoal_node_core_host::lifecycle::Then;
 use shoal_node_drivers_shim::Lease;
 use std::collections::HashMap;
 use std::io::ErrorKind;
+use std::path::PathBuf;
 use std::time::Duration;
 
 impl Containers {
     pub fn supply_lease(&self, task: &str, lease: Lease) -> SuppliedLease {
         self.actors.starter.preparer.task_leases.supply(task, lease)
+    }
+
+    /// The run directories of the live containers of tasks, by task id.
+    pub fn task_run_dirs(&self) -> HashMap<String, PathBuf> {
+        let all = self.registry.all().into_iter().filter_map(|handle| {
+            let view = handle.view();
+            let task = view.record.task_id().filter(|_| view.phase().is_live())?;
+            Some((task.to_owned(), handle.run_dir().to_owned()))
+        });
+        all.collect()
     }
 
     /// Takes deadlines by task id. Bypasses the containers' actors, which may be waiting for the disk.

@@ -103,7 +103,7 @@ impl VolumeTable {
     }
 
     /// Oldest first.
-    pub(super) fn retired_as(&self, name: &str) -> Vec<String> {
+    pub fn retired_as(&self, name: &str) -> Vec<String> {
         let (mut retired, stem) = (self.retired(), stem(name));
         retired.retain(|kept| kept.starts_with(&stem));
         retired

@@ -27,7 +27,7 @@ pub struct Ack {
 pub struct Clients {
     acks: Arc<Mutex<Vec<Ack>>>,
     /// The writes that earlier promotions have lost.
-    lost: BTreeSet<u64>,
+    pub lost: BTreeSet<u64>,
     /// The number of owners whose loss is in `lost`.
     settled: usize,
     pub longest_loss: Duration,

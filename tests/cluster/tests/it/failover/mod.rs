@@ -2,6 +2,7 @@
 
 mod clients;
 mod faults;
+mod health;
 mod random;
 
 use crate::across_nodes::ok;

@@ -2,6 +2,7 @@
 
 mod benchmark;
 mod faults;
+mod versions;
 
 use crate::across_nodes::{LIMIT, has, name, ok, words};
 use crate::replica_move::{files, refused, shoal};
@@ -183,6 +184,10 @@ fn a_group_survives_its_host_and_the_old_data_is_kept() {
         "the move sends only the difference"
     );
     assert_eq!(await_point(&c), (owner, standby));
+    assert!(
+        !ok(&c.hosts[owner], "volume ls -q").contains("data.until"),
+        "a move sets no copy aside"
+    );
 
     // Without the label, the status ends with the promotion, which still succeeds.
     lose_host(&mut c, owner);

@@ -6,11 +6,11 @@ use shoal_node_core_cluster::{explain, standby};
 use shoal_raft_objects::standby::Phase;
 use std::time::Duration;
 
-const MANUAL: &str = "replicas=1 volume=data shoal.volumes.standby=5s";
-const AUTO: &str = "replicas=1 volume=data shoal.volumes.standby=5s shoal.volumes.failover=auto";
+pub const MANUAL: &str = "replicas=1 volume=data shoal.volumes.standby=5s";
+pub const AUTO: &str = "replicas=1 volume=data shoal.volumes.standby=5s shoal.volumes.failover=auto";
 
 /// A service `db` with a whole copy, its owner and its standby.
-fn protected(options: &str) -> (Model, String, String) {
+pub fn protected(options: &str) -> (Model, String, String) {
     let mut model = Model::new(1, 4);
     model.perform(&format!("create db {options}"));
     model.expect(10, Model::is_protected);
@@ -21,7 +21,7 @@ fn protected(options: &str) -> (Model, String, String) {
 
 impl Model {
     #[track_caller]
-    fn expect(&mut self, seconds: u64, done: impl Fn(&Self) -> bool) {
+    pub fn expect(&mut self, seconds: u64, done: impl Fn(&Self) -> bool) {
         assert!(self.run_until(seconds, done), "{}", self.describe());
     }
 
@@ -39,7 +39,7 @@ impl Model {
         self.standbys.nodes.values().map(|node| node.copies.len()).sum()
     }
 
-    fn reset(&mut self) {
+    pub fn reset(&mut self) {
         self.world
             .must(standby::reset(&self.world.state, "db", None).unwrap());
     }
@@ -277,6 +277,7 @@ fn a_recreated_volume_is_copied_only_after_a_reset_and_a_promotion_recovers_the_
             model.reset();
             model.run(12);
             assert!(model.is_protected());
+            assert_eq!(model.spared()[0][0], first);
         } else {
             model.promote("db").unwrap();
             model.expect(5, |model| !model.standbys.activated.is_empty());

@@ -4,6 +4,7 @@
 //! `SHOAL_SEEDS` and `SHOAL_FIRST_SEED` choose the runs.
 
 mod cases;
+mod health;
 mod model;
 
 use model::Model;
@@ -20,7 +21,11 @@ enum Step {
     Kill,
     Reboot,
     ShutDown,
+    /// Together with the renewer.
     KillDaemon,
+    StopDaemon,
+    FailDisk,
+    RevertOwner,
     Isolate,
     CutFromManagers,
     CutFromPeers,
@@ -45,10 +50,13 @@ impl Model {
                 self.run(1);
                 self.world.boot(node);
             }
-            Step::ShutDown => self.world.shut_down(node),
-            Step::KillDaemon => {
+            Step::ShutDown => self.standbys.shut_down(&mut self.world, &node.into()),
+            Step::FailDisk => self.standbys.nodes.entry(node.into()).or_default().is_disk_dead = true,
+            Step::RevertOwner => self.revert_owner(),
+            Step::KillDaemon | Step::StopDaemon => {
                 self.world.silence(node);
-                self.standbys.nodes.entry(node.into()).or_default().is_stopped = true;
+                let node = self.standbys.nodes.entry(node.into()).or_default();
+                (node.is_stopped, node.has_renewer) = (true, matches!(step, Step::StopDaemon));
             }
             Step::Isolate => {
                 self.world.disconnect(node);
@@ -61,12 +69,16 @@ impl Model {
                     .cuts
                     .insert((node.into(), self.record().owner.clone())),
             ),
-            Step::Remove if self.world.state.nodes().len() > 3 => self.world.expel(node),
+            // Without its standby, a reverted disk has the newest data that exists.
+            Step::Remove if self.world.state.nodes().len() > 3 && self.destroyed.is_empty() => {
+                self.world.expel(node)
+            }
             Step::Remove => {}
             Step::Drain => self.perform(&format!("drain {node}")),
             Step::Repair if self.world.state.node(&node.into()).is_none() => {}
             Step::Repair => {
-                self.standbys.nodes.entry(node.into()).or_default().is_stopped = false;
+                let own = self.standbys.nodes.entry(node.into()).or_default();
+                (own.is_stopped, own.is_disk_dead) = (false, false);
                 self.standbys
                     .cuts
                     .retain(|(from, to)| from.as_str() != node && to.as_str() != node);
@@ -100,10 +112,10 @@ impl Model {
     fn play(&mut self, story: &mut String) {
         use Step::*;
         #[rustfmt::skip]
-        const ALL: [Step; 25] = [
+        const ALL: [Step; 31] = [
             Kill, Kill, Reboot, ShutDown, KillDaemon, Isolate, Isolate, CutFromManagers, CutFromManagers, CutFromPeers, CutOneWay,
             Remove, Drain, Repair, Repair, RepairAll, RepairAll, RepairAll, RepairAll, NewLeader, LoseQuorum, Update, Recreate,
-            Promote, Promote,
+            Promote, Promote, StopDaemon, FailDisk, FailDisk, RevertOwner, RepairAll, Promote,
         ];
         self.perform(&format!("create db volume=data {OPTIONS}"));
         if self.world.dice.chance(40) {
@@ -137,6 +149,10 @@ impl Model {
         if is_removed && self.record().phase == Phase::Copying && self.promote("db").is_err() {
             return;
         }
+        if self.describe().contains("SourceBehind") && self.record().phase == Phase::Copying {
+            self.promote("db").unwrap();
+        }
+        assert!(self.spared().is_empty(), "a copy was set aside for its successor");
         let is_well =
             |model: &Self| model.writers.len() == model.world.state.services().len() && model.is_protected();
         assert!(

@@ -2,6 +2,7 @@
 
 use shoal_api_types::swarm::{PromoteRequest, StandbyStatus};
 use shoal_node_core_cluster::standby;
+use shoal_raft_objects::standby::Phase;
 use shoal_raft_objects::{NodeId, Standby, Time};
 use shoal_tests_sim::plane::disk::{Volume, mounts};
 use shoal_tests_sim::plane::standby::{Standbys, TICK};
@@ -24,6 +25,8 @@ pub struct Model {
     pub replaced: Vec<(NodeId, String, Vec<u64>)>,
     /// The node of each volume's writers in the last tick.
     pub writers: BTreeMap<String, NodeId>,
+    /// The writes of each volume whose disk was reverted. No node can keep the last of them.
+    pub destroyed: Vec<Vec<u64>>,
     /// The epoch of the last promotion by a user, which has no bound.
     accepted_loss: u64,
 }
@@ -39,6 +42,7 @@ impl Model {
             acknowledged: BTreeMap::new(),
             replaced: Vec::new(),
             writers: BTreeMap::new(),
+            destroyed: Vec::new(),
             accepted_loss: 0,
         }
     }
@@ -96,6 +100,31 @@ impl Model {
                 .cuts
                 .extend([(node.into(), other.clone()), (other.clone(), node.into())]);
         }
+    }
+
+    /// Boots the owner from an image that is older than the standby's point. Its data is marked, so that serving it fails.
+    pub fn revert_owner(&mut self) {
+        let record = self.record().clone();
+        let point = record.copy.and_then(|copy| copy.point);
+        let point = point.filter(|point| point.epoch == record.epoch && record.phase == Phase::Copying);
+        let owner = record.owner.as_str();
+        let Some(point) = point.filter(|_| self.writes_on(owner) && self.is_protected()) else {
+            return;
+        };
+        self.world.kill(owner);
+        for (name, version) in point.versions {
+            let volume = self.disk(owner).get_mut(&name).unwrap();
+            volume.sequence = version.sequence - 1;
+            let records = std::mem::replace(&mut volume.records, vec![0]);
+            self.destroyed.push(records);
+        }
+        self.run(1);
+        self.world.boot(owner);
+    }
+
+    pub fn spared(&self) -> Vec<&Vec<u64>> {
+        let copies = self.standbys.nodes.values().flat_map(|node| &node.spared);
+        copies.flat_map(|copy| copy.volumes.values()).collect()
     }
 
     pub fn promote(&mut self, service: &str) -> Result<(), String> {
@@ -166,7 +195,9 @@ impl Model {
                     self.accepted_loss > epoch || Some(loss) <= record.settings.max_loss,
                     "{TOO_OLD}: {loss:?} of {name}"
                 );
-                self.replaced.push((last, name.clone(), all));
+                if !self.destroyed.contains(&all) {
+                    self.replaced.push((last, name.clone(), all));
+                }
             }
             let records = [found, vec![now]].concat();
             self.disk(node.as_str()).get_mut(&name).unwrap().records.push(now);

@@ -1,0 +1,118 @@
+//! Failover follows the data's health, not the daemon's.
+
+use super::clients::Clients;
+use super::{LEASE, LIMIT, ON_WORKERS, await_protected, create_server, index_of, status};
+use crate::across_nodes::{has, ok};
+use crate::replica_move::shoal;
+use shoal_api_types::swarm::StandbyProblemKind;
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{Host, eventually, run, run_ok};
+use std::process::Command;
+use std::thread::sleep;
+
+fn await_renewers(host: &Host, count: usize) {
+    let is_renewer =
+        |pid: &u32| std::fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"shoal-renewer\n");
+    eventually(&format!("{count} renewers run"), LIMIT, || {
+        (host.processes().into_iter().filter(is_renewer).count() == count).then_some(())
+    });
+}
+
+fn await_takeover(clients: &Clients, host: usize) {
+    eventually("the standby takes over", LIMIT, || {
+        (clients.await_ack().host == host).then_some(())
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_stopped_daemon_leaves_the_task_running() {
+    let mut c = Cluster::form(1, 2);
+    create_server(&c, ON_WORKERS);
+    let mut clients = Clients::start(&c);
+    let owner = index_of(&c, &await_protected(&c, &clients).owner);
+    let task = clients.await_ack().task;
+    await_protected(&c, &clients);
+    c.hosts[owner].stop();
+    sleep(2 * LEASE);
+    assert_eq!(clients.await_ack().task, task);
+    eventually("the stopped daemon is named", LIMIT, || {
+        status(&c.hosts[0])?
+            .problem
+            .filter(|problem| problem.kind == StandbyProblemKind::DaemonStopped)
+    });
+    c.hosts[owner].start();
+    assert_eq!(await_protected(&c, &clients).epoch, 1);
+    clients.check(&c);
+    await_renewers(&c.hosts[owner], 1);
+    c.hosts[owner].kill();
+    sleep(LEASE);
+    assert_eq!(clients.await_ack().task, task);
+    super::signal_all(&c.hosts[owner], "shoal-shim", super::Signal::SIGKILL);
+    await_renewers(&c.hosts[owner], 0);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_shutdown_fails_over_with_every_write() {
+    let mut c = Cluster::form(1, 1);
+    create_server(&c, &format!("{ON_WORKERS} --stop-signal KILL"));
+    let mut clients = Clients::start(&c);
+    clients.await_ack();
+    // The only manager becomes the standby.
+    let update = run(&mut shoal(
+        &c.hosts[0],
+        "service update -d --no-resolve-image --constraint-rm node.role==worker db",
+    ));
+    has(
+        &String::from_utf8_lossy(&update.stderr),
+        "fewer than three managers",
+    );
+    await_protected(&c, &clients);
+    let advice = run(&mut shoal(&c.hosts[0], "status"));
+    has(&String::from_utf8_lossy(&advice.stderr), "db.1 freezes while");
+
+    assert_eq!(c.hosts[1].shut_down(), Some(0));
+    await_takeover(&clients, 0);
+    await_renewers(&c.hosts[1], 0);
+    c.hosts[1].start();
+    clients.check(&c);
+    assert!(clients.lost.is_empty(), "{:?}", clients.lost);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_dead_disk_fails_over() {
+    // The daemons inherit this thread's mount namespace.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).expect("a mount namespace of its own");
+    run_ok(Command::new("mount").args(["--make-rslave", "/"]));
+    let c = Cluster::form(1, 2);
+    let volumes = |host: usize| c.hosts[host].data_root().join("volumes");
+    // A remount fails while a file is open for writing.
+    let mount = |host, options| {
+        eventually(options, LIMIT, || {
+            let mut mount = Command::new("mount");
+            run(mount
+                .args(["-t", "tmpfs", "-o", options, "tmpfs"])
+                .arg(volumes(host)))
+            .status
+            .success()
+            .then_some(())
+        })
+    };
+    for host in [1, 2] {
+        mount(host, "size=4g");
+    }
+    create_server(&c, ON_WORKERS);
+    let mut clients = Clients::start(&c);
+    let owner = index_of(&c, &await_protected(&c, &clients).owner);
+    // As ext4 does after an error.
+    mount(owner, "remount,ro");
+    await_takeover(&clients, 3 - owner);
+    mount(owner, "remount,rw");
+    clients.check(&c);
+    assert_eq!(ok(&c.hosts[owner], "ps -q"), "");
+    for host in [1, 2] {
+        run_ok(Command::new("umount").arg("--lazy").arg(volumes(host)));
+    }
+}
