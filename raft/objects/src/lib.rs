@@ -70,5 +70,8 @@ pub use stop_reason::StopReason;
 pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
 pub use users::{User, Users};
 pub use volume::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};
-pub use volume_record::{CopyState, FoundVolume, Volume, VolumeQuery, VolumeUser, generated_prefix};
+pub use volume_record::{
+    CopyState, DataMember, FolderQuery, FoundFolder, FoundVolume, Volume, VolumeQuery, VolumeUser,
+    generated_prefix,
+};
 pub use webhook::{Delivery, Webhook};

@@ -4,6 +4,7 @@
 
 use crate::{Meta, NodeId, Time, VolumeId};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use shoal_api_types::swarm::CopyState;
 
@@ -24,9 +25,29 @@ pub struct Volume {
     /// Only while it is `Found`: it had no files when it was last surveyed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub empty: bool,
-    /// See [`FoundVolume::identity`].
+    /// While it is `Found`, see [`FoundVolume::identity`]. Otherwise see [`Volume::mark_changed`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub identity: String,
+    /// The services that have this data, or had it when they were removed. Sorted by name.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<DataMember>,
+    /// Only while it is `Current`: its node does not find it, and has not reported its removal.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
+}
+
+/// A service's use of a volume or host path.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DataMember {
+    pub service: String,
+    pub stack: String,
+    pub slots: BTreeSet<u64>,
+    /// In the container. Empty for a generated name, and for data that the service only follows.
+    pub path: String,
+    pub writes: bool,
+    /// Its labels for backups and standby copies.
+    pub policy: BTreeMap<String, String>,
 }
 
 /// A replica, by name: it is the same after its service was removed and created again.
@@ -54,6 +75,17 @@ impl Volume {
         }
     }
 
+    /// Changes a field that all releases know. Managers that drop `members` and `missing` would otherwise skip an update of these,
+    /// and come to another `meta.touched`.
+    pub fn mark_changed(&mut self) {
+        self.identity = self
+            .identity
+            .parse::<u64>()
+            .unwrap_or(0)
+            .wrapping_add(1)
+            .to_string();
+    }
+
     /// The name comes first, so that a table lists the copies of a volume together.
     pub fn id_of(name: &str, node: &NodeId) -> VolumeId {
         format!("{name}@{node}").into()
@@ -75,6 +107,29 @@ pub struct VolumeQuery {
     pub services: Vec<String>,
     /// The anonymous volumes of these services' newest containers get their generated names first.
     pub adopt: bool,
+    /// Subpaths to examine, of volumes in `names`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<FolderQuery>,
+    /// Volumes among `names` that were removed are reported too. Earlier managers would take them for existing ones.
+    pub removals: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FolderQuery {
+    pub volume: String,
+    pub subpath: String,
+    /// Project files whose merge is tried without a write. If empty, the node looks for files that tasks wrote.
+    pub seed: String,
+}
+
+/// The response to a [`FolderQuery`]. A node before 0.5.0 sends none.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FoundFolder {
+    pub query: FolderQuery,
+    /// The first few files that the merge would skip, or that tasks wrote.
+    pub files: Vec<String>,
 }
 
 /// A volume or path that exists on the node. The incomplete copy of a move is left out.
@@ -92,4 +147,8 @@ pub struct FoundVolume {
     pub identity: String,
     /// Running containers that can write to it and are no tasks.
     pub writers: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<FoundFolder>,
+    /// It does not exist, because the daemon has removed it. See [`VolumeQuery::removals`].
+    pub removed: bool,
 }

@@ -8,6 +8,8 @@ pub const VOLUME_GROUP: &str = "shoal.volumes.group";
 pub const VOLUME_FOLLOW: &str = "shoal.volumes.follow";
 /// Service: `replicas` lets its own tasks write to a volume at the same time, `true` any tasks.
 pub const VOLUME_SHARED: &str = "shoal.volumes.shared";
+/// Service: the data that a change may leave behind, as its refusal names it, with commas between the names.
+pub const VOLUME_LEAVE: &str = "shoal.volumes.leave";
 /// Service: host paths that show the same files on all nodes, with commas between them.
 pub const SHARED_PATHS: &str = "shoal.volumes.shared-paths";
 /// Service: `true` makes its tasks behave like Compose's containers. It replaces no running task.

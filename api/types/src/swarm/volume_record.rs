@@ -73,6 +73,9 @@ pub struct VolumePlanRequest {
     pub preferred_node: String,
     /// Stores the chosen nodes, unless something is refused.
     pub reserve: bool,
+    /// Refuses changed project files that a volume would not take. The cluster must have their archives.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub check_files: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,6 +8,7 @@ use crate::commands::values::words;
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use http::{HeaderMap, Method};
@@ -82,17 +83,20 @@ pub fn leaves() -> Vec<Leaf> {
                 name(c, "SERVICE")
                     .arg(switch("detach", "Return without waiting for the tasks").short('d'))
                     .arg(switch("quiet", "Do not show progress").short('q'))
+                    .arg(crate::commands::volume::records::leave_data_arg())
             },
-            run: |s, m| Box::pin(roll_back(s, m)),
+            run: |s, m| Box::pin(roll_back(s, m, list(m, "leave-data"))),
         },
     ]
 }
 
 async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let image_name = references::pinned(s, m, required(m, "image")?).await;
     let mode = match text(m, "mode").unwrap_or("replicated") {
         "replicated" => json!({"Replicated": {"Replicas": 1}}),
         "global" => json!({"Global": {}}),
+        "replicated-job" if is_docker() && given(m, "replicas") => {
+            json!({"ReplicatedJob": {"MaxConcurrent": number::<u64>(m, "replicas")?}})
+        }
         "replicated-job" => {
             if number::<u64>(m, "replicas")? > Some(1) && !given(m, "max-concurrent") {
                 eprintln!("The job's tasks run one at a time; --max-concurrent runs more at once.");
@@ -103,11 +107,15 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
         "global-job" => json!({"GlobalJob": {}}),
         other => bail!("Unknown mode: {other}, only replicated and global supported"),
     };
-    let container = json!({"Image": image_name, "Args": container_command(m), "Env": env_files(m)?});
+    let container = json!({"Args": container_command(m), "Env": env_files(m)?});
     let mut spec = json!({
         "Name": text(m, "name").unwrap_or_default(), "Labels": {}, "Mode": mode,
         "TaskTemplate": {"ContainerSpec": container, "ForceUpdate": 0},
     });
+    references::set_image(s, m, &mut spec["TaskTemplate"], required(m, "image")?).await;
+    if is_docker() {
+        spec["EndpointSpec"]["Mode"] = "vip".into();
+    }
     edit(s, m, &mut spec).await?;
     let headers = references::registry_auth(m, &spec);
     let made: Json = s
@@ -141,16 +149,17 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     if on(m, "rollback") {
         let is_used = |id: &str| ["name", "rollback", "detach", "quiet"].contains(&id);
         if m.ids().any(|id| given(m, id.as_str()) && !is_used(id.as_str())) {
+            anyhow::ensure!(!is_docker(), "other flags cannot be combined with --rollback");
             eprintln!("WARNING: flags that change the service have no effect with --rollback");
         }
-        return roll_back(s, m).await;
+        return roll_back(s, m, Vec::new()).await;
     }
     let name = required(m, "name")?;
-    let service: Json = s.client.get(&format!("/services/{name}")).await?;
+    let service: Json = s.client.get(&format!("/services/{}", segment(name)?)).await?;
     let mut spec = service["Spec"].clone();
     let template = &mut spec["TaskTemplate"];
     if let Some(image) = text(m, "image") {
-        template["ContainerSpec"]["Image"] = json!(references::pinned(s, m, image).await);
+        references::set_image(s, m, template, image).await;
     }
     if let Some(args) = text(m, "args") {
         template["ContainerSpec"]["Args"] = json!(words(args)?);
@@ -163,54 +172,88 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
             parsed(m, "generic-resources", generic_resource)?.into();
     }
     edit(s, m, &mut spec).await?;
-    send(s, &service, &spec, "", references::registry_auth(m, &spec)).await?;
+    // Without this the daemon keeps a stack's backup and standby labels.
+    let ends = [(
+        "endProtection",
+        if lists::removed(m, "label").is_empty() {
+            ""
+        } else {
+            "1"
+        },
+    )];
+    send(s, &service, &spec, &ends, references::registry_auth(m, &spec)).await?;
     println!("{name}");
     await_convergence(s, m, service["ID"].text(), false).await
 }
 
-async fn roll_back(s: &Session, m: &ArgMatches) -> Result<u8> {
+async fn roll_back(s: &Session, m: &ArgMatches, leave_data: Vec<String>) -> Result<u8> {
     let name = required(m, "name")?;
-    let service: Json = s.client.get(&format!("/services/{name}")).await?;
-    send(s, &service, &service["Spec"], "previous", HeaderMap::new()).await?;
+    let service: Json = s.client.get(&format!("/services/{}", segment(name)?)).await?;
+    let mut spec = service["Spec"].clone();
+    if !leave_data.is_empty() {
+        spec["Labels"][shoal_api_types::labels::VOLUME_LEAVE] = json!(leave_data.join(","));
+    }
+    send(s, &service, &spec, &[("rollback", "previous")], HeaderMap::new()).await?;
     println!("{name}");
     await_convergence(s, m, service["ID"].text(), true).await
 }
 
 async fn scale(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let mut ids = Vec::new();
-    for pair in list(m, "names") {
-        let (name, count) = pair
-            .split_once('=')
-            .ok_or_else(|| anyhow!("invalid scale specifier '{pair}'"))?;
-        let count: u64 = count
-            .parse()
-            .map_err(|_| anyhow!("invalid replicas value {count}"))?;
-        let service: Json = s.client.get(&format!("/services/{name}")).await?;
-        let mut spec = service["Spec"].clone();
-        let mode = &mut spec["Mode"];
-        if !mode["Replicated"].is_null() {
-            mode["Replicated"]["Replicas"] = json!(count);
-        } else if !mode["ReplicatedJob"].is_null() {
-            mode["ReplicatedJob"]["TotalCompletions"] = json!(count);
-        } else {
-            bail!("{name}: scale can only be used with replicated or replicated-job mode");
-        }
-        send(s, &service, &spec, "", HeaderMap::new()).await?;
-        println!("{name} scaled to {count}");
-        ids.push(service["ID"].text().to_owned());
+    let words = list(m, "names");
+    let mut pairs = Vec::new();
+    for word in &words {
+        pairs.push(
+            word.split_once('=')
+                .ok_or_else(|| anyhow!("invalid scale specifier '{word}'"))?,
+        );
     }
-    if !on(m, "detach") {
-        for id in ids {
-            converge(s, &id, false, false).await?;
+    let (mut ids, mut code) = (Vec::new(), 0);
+    for (name, count) in pairs {
+        match set_replicas(s, name, count).await {
+            Ok(id) => ids.push(id),
+            Err(error) if is_docker() => {
+                eprintln!("{}", crate::exit::error_message(&error));
+                code = 1;
+            }
+            Err(error) => return Err(error),
         }
     }
-    Ok(0)
+    for id in ids.iter().filter(|_| !on(m, "detach")) {
+        converge(s, id, false, false).await?;
+    }
+    Ok(code)
 }
 
-async fn send(s: &Session, service: &Json, spec: &Json, rollback: &str, headers: HeaderMap) -> Result<()> {
+/// Returns the service's ID.
+async fn set_replicas(s: &Session, name: &str, count: &str) -> Result<String> {
+    let count: u64 = count
+        .parse()
+        .map_err(|_| anyhow!("invalid replicas value {count}"))?;
+    let service: Json = s.client.get(&format!("/services/{}", segment(name)?)).await?;
+    let mut spec = service["Spec"].clone();
+    let mode = &mut spec["Mode"];
+    if !mode["Replicated"].is_null() {
+        mode["Replicated"]["Replicas"] = json!(count);
+    } else if !mode["ReplicatedJob"].is_null() {
+        mode["ReplicatedJob"]["TotalCompletions"] = json!(count);
+    } else {
+        bail!("{name}: scale can only be used with replicated or replicated-job mode");
+    }
+    send(s, &service, &spec, &[], HeaderMap::new()).await?;
+    println!("{name} scaled to {count}");
+    Ok(service["ID"].text().to_owned())
+}
+
+async fn send(
+    s: &Session,
+    service: &Json,
+    spec: &Json,
+    options: &[(&str, &str)],
+    headers: HeaderMap,
+) -> Result<()> {
     let path = format!("/services/{}/update", service["ID"].text());
     let version = service["Version"]["Index"].to_string();
-    let path = query(&path, &[("version", &version), ("rollback", rollback)]);
+    let path = query(&path, &[&[("version", version.as_str())], options].concat());
     let answer: Json = s
         .client
         .json_with(Method::POST, &path, Body::json(spec)?, headers)

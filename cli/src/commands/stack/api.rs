@@ -8,6 +8,7 @@ use http::{HeaderMap, Method};
 use serde::de::DeserializeOwned;
 use shoal_api_client::{Body, Error};
 use shoal_api_types::access::Role;
+use shoal_api_types::labels::VOLUME_LEAVE;
 use shoal_api_types::swarm::{Service, ServiceSpec, Task};
 use shoal_node_core_compose::{Cluster, STACK_LABEL};
 use std::time::{Duration, Instant};
@@ -130,13 +131,22 @@ pub async fn renew_login(s: &Session, service: &Service, login: HeaderMap) -> Re
     Ok(())
 }
 
-pub async fn roll_back(s: &Session, service: &Service) -> Result<()> {
+/// `leave_data` has the values of that flag.
+pub async fn roll_back(s: &Session, service: &Service, leave_data: &[String]) -> Result<()> {
     Ok(s.client
         .post_json(
             &format!("{}&rollback=previous", update_path(service)),
-            &service.spec,
+            &confirmed(&service.spec, leave_data),
         )
         .await?)
+}
+
+/// The spec with only these confirmations. An earlier one was about the data as it was then.
+pub fn confirmed(spec: &ServiceSpec, leave_data: &[String]) -> ServiceSpec {
+    let mut spec = spec.clone();
+    spec.labels.remove(VOLUME_LEAVE);
+    shoal_node_core_host::data::confirm(&mut spec.labels, leave_data);
+    spec
 }
 
 fn update_path(service: &Service) -> String {

@@ -1,5 +1,6 @@
 //! The arguments that the stack commands share.
 
+use crate::commands::volume::records::leave_data_arg;
 use crate::parse::*;
 use clap::{Arg, ArgMatches, Command};
 use std::time::Duration;
@@ -38,6 +39,8 @@ pub fn project_args(command: Command) -> Command {
             "Node for the stack's volumes and writable host paths; the stack remembers it",
         ),
         many("in-place", "Use this folder of the project as it is on the connected node, and do not send it"),
+        switch("send-ignored", "Also send the files that git ignores to writable folders that are already deployed"),
+        leave_data_arg(),
         switch("prune", "Remove services of the stack that are not in the file"),
         switch("no-build", "Skip the build and use existing images"),
         one(

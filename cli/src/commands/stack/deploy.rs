@@ -11,7 +11,7 @@ use crate::parse::{filtered, on, text};
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
-use shoal_api_types::labels::{HTTP_HOST, HTTP_TLS};
+use shoal_api_types::labels::{HTTP_HOST, HTTP_TLS, VOLUME_LEAVE};
 use shoal_api_types::swarm::{PlannedVolume, Service, ServiceCommand, Task};
 use shoal_node_core_access::confine::host_access;
 use shoal_node_core_access::http::check_domains;
@@ -133,7 +133,7 @@ async fn reserve_volumes(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<V
     let (cluster, tasks) = read(s, stack).await?;
     let mut plan = plan(stack, &cluster, &tasks, on(m, "prune"));
     refuse_admins_services(s, &mut plan).await?;
-    let planned = volumes::ask(s, stack, &mut plan, &cluster, true).await?;
+    let planned = volumes::ask(s, m, stack, &mut plan, &cluster, true).await?;
     // The first check has printed the notes.
     plan.findings.notes.clear();
     report(m, &plan.findings).map(|()| planned)
@@ -166,7 +166,7 @@ pub async fn check<'a>(
     if has_routes(stack) {
         api::retry(async || refuse_foreign_domains(s, &mut plan).await).await?;
     }
-    let planned = api::retry(async || volumes::ask(s, stack, &mut plan, cluster, false).await).await?;
+    let planned = api::retry(async || volumes::ask(s, m, stack, &mut plan, cluster, false).await).await?;
     Ok((plan, planned))
 }
 
@@ -354,7 +354,11 @@ async fn write_service(s: &Session, step: &Step<'_>, login: HeaderMap) -> Result
             Ok(s.client.post(&path).await?)
         }
         (Action::Retry, Some(service)) if is_paused(service) && service.previous_spec.is_some() => {
-            api::roll_back(s, service).await?;
+            match api::roll_back(s, service, &[]).await {
+                // The previous spec has other data, and must not run even for a moment.
+                Err(error) if error.to_string().contains(VOLUME_LEAVE) => {}
+                result => result?,
+            }
             let service = s.client.get(&format!("/services/{}", service.id)).await?;
             api::write(s, Some(&service), &step.spec, login).await
         }

@@ -4,6 +4,7 @@ pub(super) mod api;
 mod args;
 mod changes;
 mod compose_program;
+mod config;
 mod deploy;
 mod diff;
 mod files;
@@ -20,6 +21,7 @@ mod volumes;
 mod watch;
 
 use crate::commands::container::logs as log_options;
+use crate::commands::volume::records::leave_data_arg;
 use crate::format::Listing;
 use crate::leaf::Leaf;
 use crate::parse::*;
@@ -29,6 +31,7 @@ use shoal_api_types::swarm::ServiceCommand;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
+        config::leaf(),
         Leaf {
             path: &["stack", "deploy"],
             also: &[&["stack", "up"]],
@@ -38,7 +41,11 @@ pub fn leaves() -> Vec<Leaf> {
                     "allow-large-files",
                     "Send more than 100 MiB of project files without asking",
                 );
-                wait_args(project_args(c).arg(large)).arg(switch(
+                let skip = switch(
+                    "skip-conflicting-files",
+                    "Deploy even if changed project files are skipped because tasks have changed them too",
+                );
+                wait_args(project_args(c).args([large, skip])).arg(switch(
                     "with-registry-auth",
                     "Store this client's registry logins with the services",
                 ))
@@ -94,7 +101,7 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["stack", "rollback"],
             also: &[],
             about: "Roll back the services changed by the last deploy",
-            args: |c| wait_args(stack_arg(c)),
+            args: |c| wait_args(stack_arg(c)).arg(leave_data_arg()),
             run: |s, m| Box::pin(rollback::run(s, m)),
         },
         Leaf {

@@ -3,11 +3,11 @@
 use super::lock::Lock;
 use super::{api, project, stopping, volumes, watch};
 use crate::leaf::Session;
-use crate::parse::on;
+use crate::parse::{list, on};
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
-use shoal_api_types::swarm::{Service, ServiceCommand, VolumePlanRequest};
+use shoal_api_types::swarm::{Service, ServiceCommand, VolumePlan, VolumePlanRequest};
 use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::undo::{self, Undo};
 
@@ -23,7 +23,14 @@ async fn roll_back(s: &Session, m: &ArgMatches, stack: &str, lock: &Lock) -> Res
     let (undos, findings) = undo::plan(&services);
     findings.notes.iter().for_each(|note| eprintln!("note: {note}"));
     let mut refusals: Vec<String> = findings.refusals.iter().map(ToString::to_string).collect();
-    refusals.extend(api::retry(async || volume_refusals(s, stack, &services, &undos).await).await?);
+    let leave_data = list(m, "leave-data");
+    let planned = api::retry(async || plan_volumes(s, stack, &services, &undos, &leave_data).await).await?;
+    refusals.extend(
+        planned
+            .refusals
+            .iter()
+            .map(|refusal| format!("{}: {}", refusal.service, refusal.message)),
+    );
     ensure!(
         refusals.is_empty(),
         "stack {stack} cannot be rolled back, and nothing was changed:\n  {}",
@@ -36,8 +43,11 @@ async fn roll_back(s: &Session, m: &ArgMatches, stack: &str, lock: &Lock) -> Res
     let names = || undos.iter().map(|undo| &undo.spec.name);
     watch::until_jobs_end(s, m, stack, &names().cloned().collect()).await?;
     lock.confirm().await?;
+    for volume in &planned.volumes {
+        println!("{}", shoal_node_core_compose::volumes::line(volume, false));
+    }
     for undo in &undos {
-        let sent = api::retry(async || write(s, undo).await).await;
+        let sent = api::retry(async || write(s, undo, &leave_data).await).await;
         sent.with_context(|| format!("could not roll back {}", undo.spec.name))?;
         println!("Rolling back {}", undo.spec.name);
     }
@@ -58,33 +68,43 @@ async fn roll_back(s: &Session, m: &ArgMatches, stack: &str, lock: &Lock) -> Res
     Ok(0)
 }
 
-/// What would keep the earlier versions from their data. An operator may not ask; the daemon then makes such a task wait.
-async fn volume_refusals(
+/// The data of the earlier versions. An operator may not ask; the daemon then judges each write.
+async fn plan_volumes(
     s: &Session,
     stack: &str,
     services: &[&Service],
     undos: &[Undo<'_>],
-) -> Result<Vec<String>> {
+    leave_data: &[String],
+) -> Result<VolumePlan> {
+    let specs = undo::resulting(services, undos).into_iter();
     let request = VolumePlanRequest {
-        services: undo::resulting(services, undos).into_iter().cloned().collect(),
+        services: specs.map(|spec| api::confirmed(spec, leave_data)).collect(),
         ..VolumePlanRequest::default()
     };
-    let mut refusals = match volumes::send(s, stack, &request).await {
-        Err(error) if api::is_unavailable(&error) => Vec::new(),
-        planned => planned?.refusals,
+    let mut plan = match volumes::send(s, stack, &request).await {
+        Err(error) if api::is_unavailable(&error) => VolumePlan::default(),
+        planned => planned?,
     };
-    refusals.retain(|refusal| undos.iter().any(|undo| undo.spec.name == refusal.service));
-    Ok(refusals
-        .iter()
-        .map(|refusal| format!("{}: {}", refusal.service, refusal.message))
-        .collect())
+    let is_undone = |service: &String| undos.iter().any(|undo| undo.spec.name == *service);
+    plan.refusals.retain(|refusal| is_undone(&refusal.service));
+    plan.volumes
+        .retain(|volume| volume.services.iter().any(is_undone));
+    Ok(plan)
 }
 
-async fn write(s: &Session, undo: &Undo<'_>) -> Result<()> {
+async fn write(s: &Session, undo: &Undo<'_>, leave_data: &[String]) -> Result<()> {
     let current: Service = s.client.get(&format!("/services/{}", undo.service.id)).await?;
     match undo.is_previous() {
         _ if current.spec != undo.service.spec => Ok(()),
-        true => api::roll_back(s, &current).await,
-        false => api::write(s, Some(&current), &undo.spec, HeaderMap::new()).await,
+        true => api::roll_back(s, &current, leave_data).await,
+        false => {
+            api::write(
+                s,
+                Some(&current),
+                &api::confirmed(&undo.spec, leave_data),
+                HeaderMap::new(),
+            )
+            .await
+        }
     }
 }

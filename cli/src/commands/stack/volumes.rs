@@ -4,7 +4,7 @@ use super::api;
 use crate::commands::volume::records;
 use crate::exit::error_message;
 use crate::leaf::Session;
-use crate::parse::text;
+use crate::parse::{list, on, text};
 use anyhow::{Context, Result};
 use clap::ArgMatches;
 use shoal_api_client::{Error, query};
@@ -20,12 +20,15 @@ pub async fn target(s: &Session, m: &ArgMatches, stack: &str) -> Result<Target> 
         data_node: text(m, "data-node").map(str::to_owned),
         connected_node: records::connected_node(s).await?,
         lacks_records,
+        leave_data: list(m, "leave-data"),
+        sends_ignored: on(m, "send-ignored"),
     })
 }
 
 /// Adds the leader's refusals and notes to the plan. `reserve` stores the node of each group, unless something is refused.
 pub async fn ask(
     s: &Session,
+    m: &ArgMatches,
     stack: &Stack,
     plan: &mut Plan<'_>,
     cluster: &Cluster,
@@ -36,6 +39,8 @@ pub async fn ask(
     }
     let mut request = volumes::request(stack, plan, cluster);
     request.reserve = reserve && plan.findings.refusals.is_empty();
+    // Only by then have the files been sent.
+    request.check_files = reserve && !on(m, "skip-conflicting-files");
     let planned = send(s, &stack.name, &request).await;
     let planned =
         planned.context("could not check the stack against the cluster, and nothing was changed")?;

@@ -1,4 +1,4 @@
-//! `volume where`, `use` and `release`, and the copy that a backup or a restore means.
+//! `volume where`, `use`, `release` and `rm`, and the copy that a backup or a restore means.
 
 use crate::format::{Column, Listing, ago};
 use crate::json::JsonExt;
@@ -104,6 +104,37 @@ async fn change(s: &Session, m: &ArgMatches, verb: &str) -> Result<u8> {
     s.client.post(&path).await.map_err(or_older)?;
     println!("{given}");
     Ok(0)
+}
+
+pub async fn remove(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let remove = async |name: &str| {
+        let path = query(
+            &format!("/volumes/{}", crate::parse::segment(name)?),
+            &[("force", flag(m, "force"))],
+        );
+        let mut result = s.client.delete(&path).await;
+        if let Err(Error::Daemon { status: 404, message }) = &mut result
+            && !crate::stand_in::is_docker()
+        {
+            message.extend(other_copies(s, name).await);
+        }
+        result
+    };
+    each(&crate::parse::list(m, "names"), remove).await
+}
+
+/// Completes the error for a volume that the connected node lacks.
+async fn other_copies(s: &Session, name: &str) -> Option<String> {
+    let copies = Copies::of(s, name).await.ok()?;
+    let others = copies.records.iter().filter(|record| {
+        record.node_id != copies.connected && !record.node.is_empty() && record.state != CopyState::Reserved
+    });
+    let nodes: Vec<&str> = others.map(node_of).collect();
+    Some(format!(
+        " on this node; it is on {}: use `shoal volume rm {}/{name}`",
+        nodes.join(", "),
+        nodes.first()?
+    ))
 }
 
 fn without_slash(name: &str) -> &str {
@@ -243,4 +274,12 @@ impl<'a> Copies<'a> {
             )
         })
     }
+}
+
+/// The flag that confirms a change which the daemon's guard refuses.
+pub fn leave_data_arg() -> clap::Arg {
+    crate::parse::many(
+        "leave-data",
+        "Confirm that a service stops using this data, named as in the refusal; no file is deleted",
+    )
 }

@@ -5,9 +5,10 @@ use crate::image::{RETRY_PAUSE, SILENT_NODE_TIMEOUT};
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::mount::MountType;
 use shoal_node_agent::TaskError;
-use shoal_node_core_host::project_files::{of_mount, seed};
+use shoal_node_core_host::project_files::{Reference, of_mount, seed};
 use shoal_node_peers::PeerNodes;
-use shoal_raft_objects::Task;
+use shoal_node_seeding::{Seed, skipped_files, written_file};
+use shoal_raft_objects::{FolderQuery, FoundFolder, Task};
 use std::path::Path;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep};
@@ -49,6 +50,30 @@ async fn bring(runner: &TaskRunner, id: &str) -> Result<(), String> {
         }
         sleep(RETRY_PAUSE).await;
     }
+}
+
+pub async fn examine(runner: &TaskRunner, query: &FolderQuery) -> Result<FoundFolder, String> {
+    let mut seed = Seed {
+        subpath: query.subpath.clone(),
+        version: query.seed.clone(),
+        layer: None,
+        ignored: Vec::new(),
+    };
+    if let Some(id) = Reference::parse(&query.seed).map(|files| files.image_id()) {
+        bring(runner, &id).await?;
+        let image = runner.images.find(&id).map_err(|error| error.to_string())?;
+        seed.layer = image.lower.first().cloned();
+    }
+    let volume = runner.inventory.volumes.table().path(&query.volume);
+    let read = tokio::task::spawn_blocking(move || match seed.version.is_empty() {
+        true => written_file(&volume, &seed.subpath).map(Vec::from_iter),
+        false => skipped_files(&volume, &seed),
+    });
+    let files = read.await.map_err(|error| error.to_string())?;
+    Ok(FoundFolder {
+        query: query.clone(),
+        files: files.map_err(|error| error.to_string())?,
+    })
 }
 
 /// Which of the project's changes did not reach the task's volumes.

@@ -291,7 +291,8 @@ impl Executor for TaskRunner {
 
     async fn prefetch(&self, task: &Task) -> Result<(), TaskError> {
         crate::project_files::fetch(self, task).await?;
-        image::ensure(self, task).await.map(drop)
+        let image_id = image::ensure(self, task).await?;
+        volumes::check_image(self, task, image_id.as_deref()).await
     }
 
     async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError> {

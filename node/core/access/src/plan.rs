@@ -18,6 +18,7 @@ pub fn check(deployer: Deployer<'_>, request: &mut VolumePlanRequest, around: &S
         data_node: _,
         preferred_node: _,
         reserve: _,
+        check_files: _,
     } = request;
     let specs = deployer.services.iter().map(|service| &service.spec);
     let stored: BTreeMap<&str, &ServiceSpec> = specs.map(|spec| (spec.name.as_str(), spec)).collect();

@@ -41,9 +41,11 @@ impl View<'_> {
             _ => serde_json::from_slice(body)?,
         };
         match rule.reply {
-            Reply::ListIn(field) => {
-                if let Some(Value::Array(items)) = document.get_mut(field) {
-                    items.retain(|item| self.sees(subject, item));
+            Reply::ListIn(fields) => {
+                for field in fields.split(' ') {
+                    if let Some(Value::Array(items)) = document.get_mut(field) {
+                        items.retain(|item| self.sees(subject, item));
+                    }
                 }
             }
             Reply::Processes if self.0.role < Role::Deployer => redact_processes(&mut document),
@@ -108,6 +110,11 @@ impl View<'_> {
     /// Redacts the message of a response that reports a failure.
     pub fn error(self, rule: &Rule, message: &mut String) {
         redact_message(message, self.hides(Subject::of(rule.kind)));
+    }
+
+    /// Whether the route's response is a log whose details must not show environment variables.
+    pub fn hides_env_in_log(self, rule: &Rule) -> bool {
+        rule.action == "logs" && self.hides(Subject::of(rule.kind)) >= Hide::Values
     }
 
     fn hides(self, subject: Option<Subject>) -> Hide {

@@ -1,9 +1,10 @@
 //! Which services belong on one node: those connected by a local volume, a writable host path or a network namespace.
 
 use shoal_api_types::labels::{Affinity, NETWORK_OF, ServiceOptions};
-use shoal_api_types::mount::{Mount, MountType};
+use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, ServiceSpec};
 use shoal_node_core_cluster::volumes::{is_local, is_system_path};
+pub(crate) use shoal_node_core_host::data::bound_device;
 use std::path::Path;
 
 /// A local volume or a host path that a service mounts.
@@ -56,17 +57,6 @@ pub(crate) fn data(spec: &ServiceSpec) -> Vec<Data<'_>> {
         all.extend(is_data.then_some(data));
     }
     all
-}
-
-/// The host path of a volume with `o: bind`.
-pub(crate) fn bound_device(mount: &Mount) -> Option<&str> {
-    let options = &mount.volume_options.as_ref()?.driver_config.as_ref()?.options;
-    let binds = options
-        .get("o")?
-        .split(',')
-        .any(|option| matches!(option, "bind" | "rbind"));
-    let device = options.get("device")?;
-    (binds && device.starts_with('/')).then_some(device)
 }
 
 pub(crate) fn is_global(spec: &ServiceSpec) -> bool {

@@ -3,7 +3,9 @@
 use crate::diff::{self, Change, PORTS, TEMPLATE};
 use crate::stack::IMAGE_LABEL;
 use crate::{Cluster, ContentKind, Finding, Findings, Service, Stack, conflicts, jobs, placement, revision};
+use shoal_api_types::labels::VOLUME_LEAVE;
 use shoal_api_types::swarm::{self as api, ServiceSpec};
+use shoal_node_core_cluster::data::protection;
 use shoal_node_core_schedule::cron;
 
 pub struct Plan<'a> {
@@ -43,7 +45,15 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
         .iter()
         .map(|service| with_ids(service, cluster))
         .collect();
-    let findings = placement::apply(stack, cluster, tasks, &mut specs);
+    let mut findings = placement::apply(stack, cluster, tasks, &mut specs);
+    for spec in &mut specs {
+        match protection::deploy(cluster.service(&spec.name).map(|old| &old.spec), spec) {
+            Ok(kept) => findings
+                .notes
+                .extend(kept.map(|note| Finding::new(&spec.name, note))),
+            Err(why) => findings.refusals.extend([Finding::new(&spec.name, why)]),
+        }
+    }
     let services = stack.services.iter().zip(specs);
     let mut plan = Plan {
         steps: services
@@ -68,6 +78,9 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
         }
     }
     jobs::repeat(&mut plan.steps);
+    for step in plan.steps.iter_mut().filter(|step| step.action != Action::Keep) {
+        shoal_node_core_host::data::confirm(&mut step.spec.labels, &stack.target.leave_data);
+    }
     revision::assign(
         &mut plan.steps,
         &cluster.services_of(&stack.name).collect::<Vec<_>>(),
@@ -99,7 +112,9 @@ fn step<'a>(
     };
     carry_over(service, &old.spec, &mut spec);
     crate::project_files::takeover::settle(&mut spec, old, cluster, tasks);
-    let changes = diff::changes(&old.spec, &spec, cluster);
+    let mut changes = diff::changes(&old.spec, &protection::as_stored(Some(&old.spec), &spec), cluster);
+    // The confirmation of an earlier deploy ends with the next real change.
+    changes.retain(|change| !change.field.ends_with(VOLUME_LEAVE) || spec.labels.contains_key(VOLUME_LEAVE));
     let count = |prefix| {
         changes
             .iter()

@@ -29,6 +29,10 @@ pub struct Target {
     pub connected_node: String,
     /// A manager, or the connected node, runs a release without volume records.
     pub lacks_records: bool,
+    /// The values of `--leave-data`.
+    pub leave_data: Vec<String>,
+    /// `--send-ignored`.
+    pub sends_ignored: bool,
 }
 
 #[derive(Debug, PartialEq)]

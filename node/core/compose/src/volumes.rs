@@ -35,6 +35,7 @@ pub fn request(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> VolumePlanR
         data_node: target.data_node.clone().unwrap_or_default(),
         preferred_node: remembered_node(stack, cluster).or(connected).unwrap_or_default(),
         reserve: false,
+        check_files: false,
     }
 }
 

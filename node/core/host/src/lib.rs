@@ -15,6 +15,7 @@ pub mod caps;
 pub mod cdi;
 pub mod conditions;
 pub mod cpuset;
+pub mod data;
 pub mod devices;
 pub mod docker_paths;
 pub mod env;

@@ -19,6 +19,9 @@ pub const ENTRIES_MAX: usize = 200_000;
 /// A layer cannot have a name that begins so.
 pub const WHITEOUT: &[u8] = b".wh.";
 
+/// A seeded mount's label: a JSON list of the paths in it that git ignores. An archive that lacks them does not withdraw them.
+pub const IGNORED_LABEL: &str = "stack.files.ignored";
+
 const SCHEME: &str = "shoal-files:";
 const STACK_LABEL: &str = "com.docker.stack.namespace";
 
@@ -79,6 +82,17 @@ pub fn seed(mount: &Mount) -> Option<&str> {
     let options = mount.volume_options.as_ref();
     let options = options.filter(|_| mount.kind == MountType::Volume)?;
     options.labels.get(PROJECT_FILES).map(String::as_str)
+}
+
+/// Reads [`IGNORED_LABEL`]. The empty path stands for the whole mount.
+pub fn ignored_paths(mount: &Mount) -> Vec<String> {
+    let list = mount
+        .volume_options
+        .as_ref()
+        .and_then(|options| options.labels.get(IGNORED_LABEL));
+    list.map_or(Vec::new(), |list| {
+        serde_json::from_str(list).unwrap_or_else(|_| vec![String::new()])
+    })
 }
 
 /// The archive that a mount shows, or that seeds it.

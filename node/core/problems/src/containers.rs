@@ -73,6 +73,15 @@ impl Container<'_> {
         of_object(&self.object(), "lease", found)
     }
 
+    /// For Compose's copy of a service, which runs on the data of that service's task.
+    pub fn second_server(&self, reason: String) -> Problem {
+        let found = Problem {
+            hint: format!("shoal stop {:.12}", self.id),
+            ..SECOND_SERVER.because(reason)
+        };
+        of_object(&self.object(), SECOND_SERVER.0, found)
+    }
+
     fn object(&self) -> Problem {
         Problem {
             id: format!("container/{}", self.id),

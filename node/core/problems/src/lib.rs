@@ -21,6 +21,7 @@ mod nodes;
 mod replicas;
 mod routes;
 mod services;
+mod sharing;
 mod standbys;
 #[cfg(test)]
 mod tests;

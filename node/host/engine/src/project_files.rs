@@ -6,7 +6,7 @@ use crate::images::{Store, project_files};
 use crate::state::Record;
 use crate::volumes::VolumeTable;
 use shoal_api_types::mount::Mount;
-use shoal_node_core_host::project_files::{check_mount, of_mount, seed};
+use shoal_node_core_host::project_files::{check_mount, ignored_paths, of_mount, seed};
 use shoal_node_drivers_images::Image;
 use shoal_node_seeding::Seed;
 use std::collections::BTreeMap;
@@ -82,6 +82,7 @@ async fn seed_one(images: &Store, record: &Record, mount: &Mount, volume: PathBu
         subpath: mount.volume_options.clone().unwrap_or_default().subpath,
         version: seed(mount).unwrap_or_default().into(),
         layer: image.and_then(|image| image.lower.first().cloned()),
+        ignored: ignored_paths(mount),
     };
     let what = format!(
         "copy the project's files for {} into volume {}",

@@ -11,9 +11,11 @@
 //! The state is part of the volume, so moves and backups carry it. Tasks can write anywhere in a volume: every path is resolved
 //! by descriptor and no link is followed. `merge` decides, and everything blocks. The engine calls [`apply`] before a task starts.
 
+mod examine;
 mod merge;
 mod state;
 mod tree;
 mod update;
 
+pub use examine::{skipped_files, written_file};
 pub use update::{Seed, apply, warning};

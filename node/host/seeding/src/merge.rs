@@ -85,6 +85,8 @@ pub struct Merge<'a, V> {
     pub new: &'a Entries,
     /// Subpaths that other tasks may have mounted.
     pub mounted: Vec<&'a str>,
+    /// Paths that are data, whether `new` has them or not.
+    pub ignored: Vec<String>,
 }
 
 pub fn parent(path: &str) -> &str {
@@ -186,7 +188,8 @@ impl<V: Volume> Merge<'_, V> {
     /// Withdraws what the project no longer has, unless it may be data that this checkout merely lacks. Returns the conflicts.
     fn removals(&self, plan: &mut Plan) -> io::Result<Vec<String>> {
         let (mut unchanged, mut conflicts, mut keeps_binaries) = (Vec::new(), Vec::new(), false);
-        let gone = self.sent.iter().rev();
+        let is_data = |path: &str| self.ignored.iter().any(|data| is_within(path, data));
+        let gone = self.sent.iter().rev().filter(|(path, _)| !is_data(path));
         for (path, old) in
             gone.filter(|(path, _)| is_within(path, self.root) && !self.new.contains_key(*path))
         {

@@ -19,7 +19,7 @@ const STAGING: &str = ".shoal/staging";
 const WITHDRAWN: &str = ".shoal/withdrawn";
 /// More paths are synced with the whole file system, which waits for the writes of all containers.
 const SYNCED_SINGLY_MAX: usize = 64;
-const NAMED_MAX: usize = 3;
+pub const NAMED_MAX: usize = 3;
 const WARNING_CHARS_MAX: usize = 400;
 
 /// The tasks of a group start together.
@@ -32,6 +32,21 @@ pub struct Seed {
     pub version: String,
     /// The unpacked archive, if this node has it.
     pub layer: Option<PathBuf>,
+    /// Paths in the subpath that are not withdrawn if the archive lacks them.
+    pub ignored: Vec<String>,
+}
+
+impl Seed {
+    pub(crate) fn ignored_paths(&self) -> Vec<String> {
+        let full = |path| {
+            encode(
+                format!("{}/{path}", self.subpath)
+                    .trim_end_matches('/')
+                    .as_bytes(),
+            )
+        };
+        self.ignored.iter().map(full).collect()
+    }
 }
 
 /// Makes sure that the subpath exists, and has this version's changes.
@@ -80,6 +95,7 @@ pub fn apply(volume: &Path, seed: &Seed) -> io::Result<()> {
             sent: &sent.entries,
             new: &new,
             mounted: applied.keys().map(String::as_str).collect(),
+            ignored: seed.ignored_paths(),
         };
         let plan = merge.plan()?;
         (outcome.refused, outcome.warning) = (plan.diverged.is_some(), describe(&plan, &root));
@@ -103,11 +119,17 @@ pub fn warning(volume: &Path, subpath: &str) -> Option<String> {
     Some(printable.take(WARNING_CHARS_MAX).collect()).filter(|text: &String| !text.is_empty())
 }
 
+/// A path below `root`, for a message.
+pub fn show(path: &str, root: &str) -> String {
+    let inside = path[root.len()..].strip_prefix('/').unwrap_or("the file");
+    format!(
+        "{:.80}",
+        String::from_utf8_lossy(&decode(inside)).replace(char::is_control, "")
+    )
+}
+
 fn describe(plan: &Plan, root: &str) -> String {
-    let show = |path: &String| {
-        let inside = path[root.len()..].strip_prefix('/').unwrap_or("the file");
-        format!("{:.80}", String::from_utf8_lossy(&decode(inside)))
-    };
+    let show = |path: &String| show(path, root);
     if let Some(path) = &plan.diverged {
         return format!(
             "none of the project's changes were applied, because {} changed both in the project and in the volume, \

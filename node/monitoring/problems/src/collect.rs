@@ -69,6 +69,10 @@ impl ProblemService {
                     .extend(view.is_lease_frozen().then(|| container.frozen()));
             } else if record.owner() == Owner::User {
                 report.problems.extend(container.problem(wall));
+                let conflict = self.containers.conflict_with_task(&view);
+                report
+                    .problems
+                    .extend(conflict.map(|reason| container.second_server(reason)));
                 let target = config.labels.get(BACKUP);
                 report
                     .problems

@@ -134,7 +134,7 @@ impl Judge<'_> {
         set_service(request, &spec)
     }
 
-    /// The leader ignores the body of a rollback, and reports a missing previous spec.
+    /// The leader reads only `shoal.volumes.leave` from the body of a rollback, and reports a missing previous spec.
     async fn roll_back(self, stored: Service) -> Result<(), Stop> {
         let (current, Some(previous)) = (&stored.spec, &stored.previous_spec) else {
             return Ok(());

@@ -145,7 +145,7 @@ async fn upgrade(s: &Session, mut service: Service, plugin: &PluginSpec, login: 
     template.force_update = counts.fold(template.force_update, u64::max).wrapping_add(1);
     template.plugin_spec = Some(plugin.clone().into());
     if update_state(&service) == "paused" && can_roll_back(&service) {
-        api::roll_back(s, &service).await?;
+        api::roll_back(s, &service, &[]).await?;
     }
     api::retry(async || {
         service = s.client.get(&format!("/services/{}", service.id)).await?;

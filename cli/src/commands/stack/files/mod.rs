@@ -1,6 +1,7 @@
 //! The project's folders and files on their way to the cluster. `core/compose::project_files` decides what becomes of each.
 
 mod compose_use;
+mod git;
 mod pack;
 mod paths;
 mod send;
@@ -21,7 +22,7 @@ use shoal_cli_platform::path::{canonical, from_linux, to_linux};
 use shoal_node_core_compose::project_files::{self, Files, OnNode, PackRequest, Packed, PathKind};
 use shoal_node_core_compose::{Cluster, Findings, Sources, Stack};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -139,6 +140,16 @@ impl Files for Client {
         let mut packed = self.packed.borrow_mut();
         let digest = || self.packer.digest(request).map_err(|error| format!("{error:#}"));
         packed.entry(request.clone()).or_insert_with(digest).clone()
+    }
+
+    fn ignored(&self, source: &str) -> Result<BTreeSet<String>, String> {
+        let project = &self.packer.directory;
+        match canonical(project.join(from_linux(source))) {
+            Ok(folder) if folder.is_dir() => {
+                git::ignored(project, &folder).map_err(|error| format!("{error:#}"))
+            }
+            _ => Ok(BTreeSet::new()),
+        }
     }
 
     fn other_checkout(&self) -> Option<&str> {

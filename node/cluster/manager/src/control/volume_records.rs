@@ -24,7 +24,7 @@ impl VolumeRecords for Control {
         Ok(records::list(&self.manager.ledger.current().await?, name))
     }
 
-    async fn plan_volumes(&self, request: VolumePlanRequest) -> Result<VolumePlan> {
+    async fn plan_volumes(&self, mut request: VolumePlanRequest) -> Result<VolumePlan> {
         if request.services.len() > SERVICES_MAX {
             return Err(Error::invalid(format!(
                 "a plan has at most {SERVICES_MAX} services"
@@ -51,10 +51,16 @@ impl VolumeRecords for Control {
             }
             None => survey::Reports::new(),
         };
+        let refusals = crate::volumes::guard::preview(&self.manager, &request).await?;
+        request.reserve &= refusals.is_empty();
         'plans: loop {
             let state = ledger.current().await?;
             let (mut plan, proposals) = volumes::plan(&state, ledger.now(), &request, &reports);
             volumes::note_silent_nodes(&state, &reports, &mut plan);
+            // The scheduler's objections to a refused service would repeat the guard's.
+            plan.refusals
+                .retain(|other| refusals.iter().all(|refusal| refusal.service != other.service));
+            plan.refusals.extend(refusals.iter().cloned());
             for proposal in proposals {
                 match ledger.write(proposal.writes).await {
                     Ok(_) => {}

@@ -1,6 +1,7 @@
 //! Surveys of the nodes' volumes. `core/cluster::volumes` decides what to ask and what to record.
 
 pub(crate) mod background;
+pub(crate) mod guard;
 
 use crate::feature_level::{self, Scope};
 use crate::images::queries;
@@ -18,6 +19,8 @@ use std::time::Duration;
 
 /// A node that takes longer is judged by its last regular report.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// To examine folders, a node may have to fetch project files and read many others.
+const FOLDERS_TIMEOUT: Duration = Duration::from_secs(20);
 /// A survey is repeated if a record changes meanwhile.
 const ATTEMPTS_MAX: usize = 5;
 
@@ -27,11 +30,12 @@ pub(crate) async fn enable(manager: &Manager) -> Result<bool> {
     feature_level::enable(&manager.ledger, &state, Scope::Managers, FeatureLevel::V5).await
 }
 
-/// Looks for the data of a service that is about to be written. Returns warnings about it.
+/// Looks for the data of a service that is about to be written. Returns warnings about it, or the guard's refusal.
 pub(crate) async fn before_write(manager: &Manager, spec: &ServiceSpec) -> Result<Vec<String>> {
+    guard::check(manager, spec).await?;
     let state = manager.ledger.state();
     let Some(mut query) = volumes::survey::of_services(&state, [spec]) else {
-        return Ok(volumes::warnings_of_unused(&state, spec));
+        return Ok(Vec::new());
     };
     // The write starts it. If it gets generated names, the scheduler must know by then where its anonymous volumes are.
     query.adopt = state.service_named(&spec.name).is_some_and(|old| old.stopped);
@@ -53,9 +57,13 @@ pub(crate) async fn before_write(manager: &Manager, spec: &ServiceSpec) -> Resul
 
 /// Queries all nodes that are up, or `only` one, and stores the records that follow.
 pub(crate) async fn survey(manager: &Manager, query: &VolumeQuery, only: Option<&NodeId>) -> Result<Reports> {
+    let query = &VolumeQuery {
+        removals: true,
+        ..query.clone()
+    };
     'attempts: for _ in 0..ATTEMPTS_MAX {
         let state = manager.ledger.current().await?;
-        let reports = gather(manager, &state, query, only).await?;
+        let mut reports = gather(manager, &state, query, only).await?;
         for writes in volumes::survey::apply(&state, query, &reports).chunks(PROPOSAL_WRITES_MAX) {
             match manager.ledger.write(writes.to_vec()).await {
                 Ok(_) => {}
@@ -63,6 +71,9 @@ pub(crate) async fn survey(manager: &Manager, query: &VolumeQuery, only: Option<
                 Err(other) => return Err(other.into()),
             }
         }
+        reports
+            .values_mut()
+            .for_each(|all| all.retain(|found| !found.removed));
         return Ok(reports);
     }
     Err(Error::unavailable(
@@ -83,9 +94,14 @@ async fn gather(
             && only.is_none_or(|only| *only == node.id)
     });
     let nodes = nodes.map(|node| node.id.to_string()).collect();
+    let timeout = if query.folders.is_empty() {
+        TIMEOUT
+    } else {
+        FOLDERS_TIMEOUT
+    };
     let request = QueryImageRequest {
         volumes: codec::encode(query).map_err(Error::internal)?.into(),
-        ..queries::request(ImageQueryKind::Volumes, "", nodes, TIMEOUT)
+        ..queries::request(ImageQueryKind::Volumes, "", nodes, timeout)
     };
     let decode = |encoded: &[u8]| codec::decode::<Vec<FoundVolume>>(encoded).ok();
     let reports = queries::gather(&manager.images, &request, decode).await;

@@ -66,6 +66,11 @@ pub(super) fn ordered<'a>(state: &'a State, old: &Task) -> Option<&'a Arc<Servic
     service.filter(|service| is_serving(old) && node(state, service, old).is_some())
 }
 
+/// Whether the node must compare the `VOLUME`s of both images, even if it has the new one.
+fn has_guarded_data(service: &Service, old: &Task) -> bool {
+    shoal_node_core_host::data::is_guarded(&service.spec.labels) && crate::volumes::may_have_data(old)
+}
+
 /// Adds the order to the node's copy of a task.
 pub(crate) fn with_order(state: &State, mut task: Arc<Task>) -> Arc<Task> {
     if let Some(service) = ordered(state, &task) {
@@ -75,6 +80,11 @@ pub(crate) fn with_order(state: &State, mut task: Arc<Task>) -> Arc<Task> {
             image: service.image.clone(),
             ..Task::default()
         };
+        if has_guarded_data(service, &task) {
+            next.slot = task.slot;
+            (next.service.name, next.service.labels) =
+                (service.spec.name.clone(), service.spec.labels.clone());
+        }
         next.meta.version = service.meta.version;
         Arc::make_mut(&mut task).next = Some(Arc::new(next));
     }
@@ -118,6 +128,7 @@ pub(crate) fn progress<'a>(state: &State, service: &Service, old: &'a Task, node
         _ if matches!(service.image.as_deref(), Some(ServiceImage::Missing(_))) || has_policy() => {
             Fetch::Running
         }
+        _ if has_guarded_data(service, old) => Fetch::Running,
         _ if holds(node, &service.spec.task_template, service.image.as_deref()) => Fetch::Done,
         _ => Fetch::Running,
     }

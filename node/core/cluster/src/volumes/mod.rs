@@ -5,9 +5,10 @@
 //! same records, but do not always wait for it.
 //!
 //! The leader's step keeps the [`records`] in line with the tasks. The manager adds what the nodes report in a [`survey`], and
-//! answers a deploy with a [`plan()`].
+//! answers a deploy with a [`plan()`]. The [`Guard`] refuses changes that would break these rules.
 
 mod copies;
+mod guard;
 mod inputs;
 mod names;
 mod placement;
@@ -20,13 +21,16 @@ mod tests;
 mod writers;
 
 pub(crate) use copies::is_external;
+pub(crate) use guard::rollback_obstacle;
+pub use guard::{Guard, Sharing, undeclared_sharing};
+pub use names::is_local;
 pub(crate) use names::{VolumeName, sources};
-pub use names::{is_local, is_system_path};
 pub(crate) use placement::{
     Binding, binding, describe, excluded, is_misplaced, is_ruled_out, last_user, preferred,
 };
-pub use plan::{note_silent_nodes, plan, warnings, warnings_of_unused};
+pub use plan::{note_silent_nodes, plan, warnings};
 pub(crate) use shoal_api_types::labels::Affinity;
+pub use shoal_node_core_host::data::is_system_path;
 pub(crate) use writers::{conflict, is_exclusive, obstacle};
 
 use shoal_api_types::event::STACK;
@@ -98,6 +102,31 @@ pub(crate) fn names(state: &State, task: &Task) -> Vec<VolumeName> {
     Replica::of(state, task).names()
 }
 
+/// Like [`names`], with the task's writable host paths also outside of a group.
+pub(crate) fn names_and_paths(state: &State, task: &Task) -> Vec<VolumeName> {
+    Replica::of(state, task).names_and_paths()
+}
+
+/// The same for a replica of `spec`, each with its path in the container if the spec has one.
+pub(crate) fn targets(state: &State, spec: &ServiceSpec, slot: u64) -> Vec<(VolumeName, String)> {
+    let task = prototype(state, spec, slot);
+    let mut volumes = task.spec.mounts().filter(|mount| is_local(mount));
+    // The names of the spec's volumes come first, in its order.
+    let names = Replica::with(state, &task, Some(spec))
+        .names_and_paths()
+        .into_iter();
+    let targets = names.map(|name| {
+        let bind = || {
+            task.spec
+                .mounts()
+                .find(|mount| name.fixed() == Some(mount.source.trim_end_matches('/')))
+        };
+        let target = volumes.next().or_else(bind).map(|mount| mount.target.clone());
+        (name, target.unwrap_or_default())
+    });
+    targets.collect()
+}
+
 /// The nodes that have the replica's data under `name`, or may have it.
 pub(crate) fn holders(state: &State, task: &Task, name: &VolumeName) -> Vec<NodeId> {
     Replica::of(state, task).place(name).nodes()
@@ -160,16 +189,7 @@ fn prototypes(state: &State, spec: &ServiceSpec) -> Vec<Task> {
     let wanted = wanted.filter(|task| crate::is_wanted(task));
     let taken: BTreeSet<u64> = wanted.map(|task| task.slot).collect();
     let free = (1..).filter(|slot| !taken.contains(slot));
-    let first = Task {
-        // Attached containers have the empty id.
-        service_id: id.unwrap_or_else(|| "new".into()),
-        service: Annotations {
-            name: spec.name.clone(),
-            labels: spec.labels.clone(),
-        },
-        spec: spec.task_template.clone().into(),
-        ..Task::default()
-    };
+    let first = prototype(state, spec, 1);
     let slots = taken.iter().copied().chain(free);
     let slots = slots.take(count.clamp(1, max) as usize);
     slots
@@ -178,4 +198,20 @@ fn prototypes(state: &State, spec: &ServiceSpec) -> Vec<Task> {
             ..first.clone()
         })
         .collect()
+}
+
+fn prototype(state: &State, spec: &ServiceSpec, slot: u64) -> Task {
+    Task {
+        // Attached containers have the empty id.
+        service_id: state
+            .service_named(&spec.name)
+            .map_or_else(|| "new".into(), |service| service.id.clone()),
+        service: Annotations {
+            name: spec.name.clone(),
+            labels: spec.labels.clone(),
+        },
+        slot,
+        spec: spec.task_template.clone().into(),
+        ..Task::default()
+    }
 }

@@ -1,7 +1,9 @@
 //! The names that a replica's local volumes and host paths have on nodes, with templates such as `data{{.Task.Slot}}` expanded.
 
 use super::{Affinity, Replica};
+use crate::node_loss::Policy;
 use shoal_api_types::mount::{Mount, MountType};
+use shoal_node_core_host::data::is_system_path;
 use shoal_node_core_host::task::volume_name;
 use shoal_raft_objects::{
     Annotations, CopyState, Node, NodeId, Task, TaskSpec, VolumeStorage, generated_prefix,
@@ -41,6 +43,23 @@ impl Replica<'_> {
             ..VolumeName::plain(text, false)
         }));
         names
+    }
+
+    pub(super) fn names_and_paths(&self) -> Vec<VolumeName> {
+        let mut names = self.names();
+        names.extend(
+            self.paths(&self.task.spec)
+                .filter(|_| self.options.group.is_none()),
+        );
+        names
+    }
+
+    /// The names that get a record. The policy `wait` finds a replica's node by its host paths once its tasks are gone.
+    pub(super) fn recorded(&self) -> Vec<VolumeName> {
+        match self.spec.map(Policy::of) {
+            Some(Policy::Wait) => self.names_and_paths(),
+            _ => self.names(),
+        }
     }
 
     /// The data that `spec` names, for a task of this service. Host paths count only in a group.
@@ -194,50 +213,4 @@ pub fn is_local(mount: &Mount) -> bool {
     let of_one_task = name.is_empty() || name.contains(".Task.ID") || name.contains(".Task.Name");
     let on_node = driver.is_none_or(|d| VolumeStorage::of(&d.name, d.options.keys()) == VolumeStorage::Local);
     mount.kind == MountType::Volume && !of_one_task && on_node
-}
-
-/// Whether a host path belongs to each node's own system, and so holds no service's data.
-pub fn is_system_path(path: &str) -> bool {
-    const TREES: [&str; 16] = [
-        "/bin",
-        "/boot",
-        "/dev",
-        "/lib",
-        "/lib64",
-        "/proc",
-        "/run",
-        "/sbin",
-        "/sys",
-        "/usr",
-        "/var/lock",
-        "/var/run",
-        "/var/lib/containerd",
-        "/var/lib/docker",
-        "/var/lib/kubelet",
-        "/var/log",
-    ];
-    /// Applications keep their state in other parts of /etc, as in /etc/letsencrypt.
-    const IN_ETC: &str = "ca-certificates cni containerd docker fstab group hostname hosts kubernetes localtime machine-id mtab \
-        nsswitch.conf os-release passwd pki resolv.conf shadow ssl systemd timezone";
-    const DIRECTORIES: [&str; 7] = [
-        "",
-        "/etc",
-        "/tmp",
-        "/tmp/.X11-unix",
-        "/var",
-        "/var/lib",
-        "/var/tmp",
-    ];
-    let path = path.trim_end_matches('/');
-    let below = |tree: &str| {
-        path.strip_prefix(tree)
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    // Applications keep data in some of these trees.
-    let is_data = ["/usr/local/var", "/usr/src"].into_iter().any(below);
-    let in_etc = path.strip_prefix("/etc/").and_then(|rest| rest.split('/').next());
-    DIRECTORIES.contains(&path)
-        || in_etc.is_some_and(|name| IN_ETC.split(' ').any(|known| known == name))
-        || path.ends_with(".sock")
-        || (TREES.into_iter().any(below) && !is_data)
 }

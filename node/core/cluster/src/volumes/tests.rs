@@ -1,5 +1,7 @@
 //! The leader's step on three nodes whose agents obey at once.
 
+mod guard;
+
 use super::restore::Restore;
 use super::survey::{self, Reports};
 use super::{plan, records};
@@ -436,19 +438,6 @@ fn a_waiting_replica_does_not_block_the_update_of_others() {
         .iter()
         .filter(|task| task.status.state == TaskState::Running);
     assert_eq!(running.next().map(|task| task.spec.force_update), Some(1));
-}
-
-#[test]
-fn leaving_a_project_folder_s_volume_is_warned_of() {
-    let mut world = World::new();
-    world.deploy(spec("db", GROUP, "shop_bind.data", 1));
-    for (sources, count) in [("/checkout/data", 1), ("shop_bind.data", 0)] {
-        let mut plain = spec("db", "", sources, 1);
-        plain
-            .labels
-            .insert("com.docker.stack.namespace".into(), "shop".into());
-        assert_eq!(super::warnings_of_unused(&world.state, &plain).len(), count);
-    }
 }
 
 #[test]

@@ -173,7 +173,7 @@ impl<'a> Replica<'a> {
             _ if own.shared == Shared::All || theirs.shared == Shared::All => true,
             _ if own.group.is_some() && own.group == theirs.group => true,
             (_, true) => theirs.affinity == Affinity::None && !self.stack().is_empty(),
-            // Stacks commonly meet in a host's folder, such as a media library.
+            // The guard refuses a new writer of a host path. Those that it admitted, or that are older, must not wait.
             (_, false) => name.is_path(),
         };
         is_declared || self.has_shared(other, name, same_service)
@@ -187,6 +187,7 @@ impl<'a> Replica<'a> {
         own.any(|task| {
             name.is_among(&self.written(task))
                 && self.is_last(task, name)
+                && !crate::data::has_left(state, self.task, &name.at(state, &task.node_id), &task.node_id)
                 && replica_tasks(state, other.task).any(|theirs| {
                     was_admitted(theirs)
                         && theirs.node_id == task.node_id

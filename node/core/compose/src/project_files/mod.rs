@@ -1,8 +1,9 @@
 //! Replaces the binds of a project's folders and files with mounts that work on any node.
 //!
 //! A read-only bind becomes the mount of an archive, a writable one a volume that the archive seeds, and data that is on a node
-//! already stays a bind. `places` decides which; `leaving` guards written data; `mounts` writes the result; `takeover` spares an earlier release's tasks.
+//! already stays a bind. `places` decides which; `leaving` follows renamed folders; `mounts` writes the result; `takeover` spares an earlier release's tasks.
 
+mod ignored;
 mod leaving;
 mod mounts;
 mod paths;
@@ -29,6 +30,8 @@ pub trait Files {
     fn project_path(&self, source: &str) -> Option<String>;
     fn kind(&self, source: &str) -> PathKind;
     fn pack(&self, request: &PackRequest) -> Result<Packed, String>;
+    /// The outermost paths in a folder that git ignores. The empty path is the folder itself.
+    fn ignored(&self, source: &str) -> Result<BTreeSet<String>, String>;
     /// Whether the connected node has data in this path. `volume` is the name of a volume that binds it.
     fn on_node(&self, source: &str, volume: Option<&str>) -> Option<OnNode>;
     /// Another directory from which Compose ran a project of this name on the connected node.
@@ -55,7 +58,7 @@ pub struct OnNode {
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PackRequest {
     pub source: String,
-    /// Paths in it that other volumes hold.
+    /// Paths in it that other volumes hold, or that git ignores.
     pub left_out: BTreeSet<String>,
     /// Paths in it that other mounts cover, and whether each is a file. They are packed empty.
     pub mount_points: BTreeMap<String, bool>,
@@ -115,7 +118,8 @@ pub fn attach(
         records,
     };
     let places = places::Places::find(stack, files, cluster, recorded);
-    let mut writer = mounts::Writer::new(&name, files, &places);
+    let sends_ignored = stack.target.sends_ignored || !ignored::is_supported(cluster);
+    let mut writer = mounts::Writer::new(recorded, files, &places, sends_ignored);
     writer.findings = single::settle(stack, files, &places, cluster);
     for service in &mut stack.services {
         let deployed = cluster.service(&service.spec.name).map(|service| &service.spec);
@@ -134,13 +138,6 @@ pub fn attach(
             .findings
             .notes
             .extend(takeover::mark(service, &before, deployed));
-        let binds: Vec<_> = before
-            .iter()
-            .filter_map(|mount| places::Bind::of(mount, files))
-            .collect();
-        let left = leaving::check(service, &binds, deployed, &places, files, recorded);
-        writer.findings.refusals.extend(left.refusals);
-        writer.findings.notes.extend(left.notes);
     }
     writer.finish()
 }

@@ -1,8 +1,10 @@
 //! The mounts that stand for one service's binds of project paths.
 
+use super::ignored::{self, Labels};
 use super::leaving::{FOLDER_LABEL, release};
 use super::paths::{self, inside, join, shown};
 use super::places::{Bind, Place, Places};
+use super::recorded::Recorded;
 use super::{ASK_BYTES, Archive, Files, PackRequest, PathKind};
 use crate::groups::bound_device;
 use crate::placement::{constraints, constraints_mut};
@@ -12,7 +14,7 @@ use shoal_api_types::mount::{ImageOptions, Mount, MountType, VolumeOptions};
 use shoal_api_types::swarm::ServiceSpec;
 use shoal_node_core_cluster::volumes::is_system_path;
 use shoal_node_core_host::binds::clean;
-use shoal_node_core_host::project_files::{self, NO_FILES, Reference, TOP};
+use shoal_node_core_host::project_files::{self, Reference, TOP};
 use std::collections::BTreeMap;
 
 /// A link to these is meant for the container, as in a Python environment or nginx's configuration.
@@ -20,6 +22,9 @@ const IMAGE_FOLDERS: [&str; 7] = ["/bin", "/dev", "/lib", "/lib64", "/proc", "/s
 
 pub struct Writer<'a> {
     stack: &'a str,
+    recorded: Recorded<'a>,
+    /// Also to a volume that tasks have used.
+    sends_ignored: bool,
     files: &'a dyn Files,
     places: &'a Places<'a>,
     archives: BTreeMap<PackRequest, Archive>,
@@ -48,9 +53,16 @@ impl User<'_> {
 }
 
 impl<'a> Writer<'a> {
-    pub fn new(stack: &'a str, files: &'a dyn Files, places: &'a Places<'a>) -> Self {
+    pub fn new(
+        recorded: Recorded<'a>,
+        files: &'a dyn Files,
+        places: &'a Places<'a>,
+        sends_ignored: bool,
+    ) -> Self {
         Self {
-            stack,
+            stack: recorded.stack,
+            recorded,
+            sends_ignored,
             files,
             places,
             archives: BTreeMap::new(),
@@ -219,27 +231,19 @@ impl<'a> Writer<'a> {
             self.note(user, bind, format!("{hint} the volume {name}"));
         }
         let subpath = join(TOP, inside(&bind.path, folder).unwrap_or_default());
-        let seed = match kind {
+        let old = user.deployed_mount(&bind.mount.target).filter(|old| {
+            old.source == *name
+                && old
+                    .volume_options
+                    .as_ref()
+                    .is_some_and(|options| options.subpath == subpath)
+        });
+        let mut labels = match kind {
             // A checkout without the data restarts nothing.
-            PathKind::Missing => {
-                let old = user.deployed_mount(&bind.mount.target).filter(|old| {
-                    old.source == *name
-                        && old
-                            .volume_options
-                            .as_ref()
-                            .is_some_and(|options| options.subpath == subpath)
-                });
-                old.and_then(project_files::seed).unwrap_or(NO_FILES).to_owned()
-            }
-            _ => {
-                let request = PackRequest {
-                    source: bind.source.clone(),
-                    left_out: self.places.nested(bind).map(str::to_owned).collect(),
-                    ..PackRequest::default()
-                };
-                self.pack(user, bind, request)?
-            }
+            PathKind::Missing => ignored::deployed_labels(old),
+            _ => self.seed(user, bind, name, old)?,
         };
+        labels.insert(STACK_LABEL, self.stack.into());
         // Docker copies the image's files into an empty volume, but not into a bind.
         let copies = bind
             .mount
@@ -253,14 +257,44 @@ impl<'a> Writer<'a> {
             read_only: bind.mount.read_only,
             volume_options: Some(VolumeOptions {
                 no_copy: !(copies && matches!(kind, PathKind::Missing | PathKind::EmptyFolder)),
-                labels: [(STACK_LABEL, self.stack.into()), (PROJECT_FILES, seed)]
-                    .into_iter()
-                    .collect(),
+                labels: labels.into_iter().collect(),
                 subpath,
                 driver_config: None,
             }),
             ..Mount::default()
         })
+    }
+
+    fn seed(
+        &mut self,
+        user: &User<'_>,
+        bind: &Bind,
+        volume: &str,
+        old: Option<&Mount>,
+    ) -> Result<Labels, String> {
+        let whole = PackRequest {
+            source: bind.source.clone(),
+            left_out: self.places.nested(bind).map(str::to_owned).collect(),
+            ..PackRequest::default()
+        };
+        let sends_ignored = self.sends_ignored || self.recorded.holding(volume).is_none();
+        let paths = self.files.ignored(&bind.source);
+        let note = match &paths {
+            Ok(paths) if paths.is_empty() => None,
+            Ok(_) => Some(
+                "has files that git ignores; only --send-ignored sends them to its existing volume".into(),
+            ),
+            Err(why) => Some(format!("is sent with any files that git ignores: {why}")),
+        };
+        if let Some(note) = note.filter(|_| !sends_ignored) {
+            self.note(user, bind, note);
+        }
+        let (request, mut labels) =
+            ignored::choose_seed(self.files, whole, &paths.unwrap_or_default(), old, sends_ignored)?;
+        if let Some(request) = request {
+            labels.insert(PROJECT_FILES, self.pack(user, bind, request)?);
+        }
+        Ok(labels)
     }
 
     fn read_only(&mut self, user: &User<'_>, bind: &Bind) -> Result<Mount, String> {

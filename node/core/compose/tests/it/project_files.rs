@@ -58,6 +58,10 @@ impl Files for Client {
         })
     }
 
+    fn ignored(&self, _: &str) -> Result<std::collections::BTreeSet<String>, String> {
+        Ok(Default::default())
+    }
+
     fn other_checkout(&self) -> Option<&str> {
         self.other_checkout
     }

@@ -46,7 +46,6 @@ fn the_stack_s_data_prevails_over_a_bind_of_docker_stack_deploy() {
             }
             deploy.run("a=/q/data:/d");
             assert_eq!(deploy.mounts("a"), expected);
-            has(&deploy.notes, "stays in the node's /q/data");
             assert!(!deploy.run("a=/q/data:/d"));
         }
     }
@@ -108,18 +107,13 @@ fn a_folder_keeps_its_volume_under_another_path() {
 }
 
 #[test]
-fn another_folder_gets_a_note_and_an_unclear_one_is_refused() {
-    let mut deploy = with_volume();
-    deploy.run("a=/p/other:/d");
-    assert_eq!(deploy.mounts("a"), "p_bind.other/files:/d");
-    has(&deploy.notes, "stays in the volume p_bind.data");
-    for (mut deploy, name) in [(with_volume(), "p_bind.data"), (in_place(), "/p/data")] {
-        deploy.client.missing = "data /p/other";
-        deploy.run("a=/p/other:/d");
-        has(&deploy.refusals, &format!("`shoal volume release {name}`"));
-        deploy.records[0].state = CopyState::Released;
-        deploy.run("a=/p/other:/d");
-        assert_eq!(deploy.mounts("a"), "p_bind.other/files:/d");
+fn another_folder_gets_another_volume() {
+    for missing in ["", "data /p/other"] {
+        for mut deploy in [with_volume(), in_place()] {
+            deploy.client.missing = missing;
+            deploy.run("a=/p/other:/d");
+            assert_eq!(deploy.mounts("a"), "p_bind.other/files:/d");
+        }
     }
 }
 

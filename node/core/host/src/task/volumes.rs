@@ -2,6 +2,7 @@
 
 use super::template::volume_name;
 use crate::binds;
+use crate::data::absolute;
 use sha2::{Digest, Sha256};
 use shoal_api_types::container::HostConfig;
 use shoal_api_types::event::STACK;
@@ -183,11 +184,6 @@ fn matches_with_slot(pattern: &str, name: &str) -> bool {
     };
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
     (1..=digits).any(|length| pattern.replace(&any, &rest[..length]) == name)
-}
-
-/// An image may omit the leading slash: `VOLUME data`.
-fn absolute(path: &str) -> String {
-    binds::clean(&format!("/{path}"))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ impl Containers {
             // The launch checks this too, but would record the refusal as a failed start.
             self.actors.starter.preparer.task_leases.for_start(&view.record)?;
             self.actors.starter.preparer.task_files.for_start(&view.record)?;
+            crate::launch::second_server::refuse(&self.registry, &view.record)?;
         }
         match handle.ask(Input::Start).await? {
             Ok(()) => Ok(()),

@@ -1,9 +1,11 @@
-//! Gives the anonymous volumes of a service's existing containers their generated names, without stopping them.
+//! The volumes of tasks' containers: who else writes to them, and generated names for anonymous ones, given without a stop.
 
 use super::Containers;
 use crate::error::Result;
 use crate::state::{Input, Record, View};
 use shoal_api_types::event::STACK;
+use shoal_api_types::mount::MountType;
+use shoal_node_core_host::data::{Predecessor, absolute};
 use shoal_node_core_host::task::volumes::generated_name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +18,36 @@ fn replica(record: &Record) -> Option<(&str, u64)> {
 }
 
 impl Containers {
+    /// Describes the conflict if this running container is Compose's copy of a running task.
+    pub fn conflict_with_task(&self, view: &View) -> Option<String> {
+        view.phase()
+            .is_live()
+            .then(|| crate::launch::second_server::find(&self.registry, &view.record))?
+    }
+
+    /// The last started container of a replica.
+    pub fn predecessor(&self, service: &str, slot: u64) -> Option<Predecessor> {
+        let views = self.snapshot().into_iter();
+        let own = views.filter(|view| {
+            !view.gone && view.state.started_at.0 > 0 && replica(&view.record) == Some((service, slot))
+        });
+        let last = own.max_by_key(|view| view.state.started_at.0)?;
+        let with_source = |path: String| {
+            let mut points = last.record.mounts.iter().map(|mount| &mount.point);
+            let source = match points.find(|point| point.rw && absolute(&point.destination) == path) {
+                Some(point) if point.kind == MountType::Volume => point.name.clone(),
+                Some(point) if point.kind == MountType::Bind => point.source.clone(),
+                _ => String::new(),
+            };
+            (path, source)
+        };
+        let declared = last.record.config.volumes.iter().map(|(path, _)| absolute(path));
+        Some(Predecessor {
+            volumes: declared.map(with_source).collect(),
+            is_running: last.phase().is_live(),
+        })
+    }
+
     /// For the last started container of each replica that `wanted` accepts by service, slot and stack. The caller must not
     /// drop the future.
     pub async fn adopt_volumes(&self, wanted: impl Fn(&str, u64, Option<&String>) -> bool) -> Result<()> {

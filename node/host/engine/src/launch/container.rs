@@ -49,6 +49,7 @@ impl Starter {
         let _alone = self.views.close(&record.id).await;
         crate::files::remove_file(&dir.join(EXIT)).map_err(io("clear the last exit of", &record.id))?;
         let registry = &self.preparer.registry;
+        super::second_server::refuse(registry, record)?;
         let network = namespaces::network(registry, record)?;
         let joins = record.sandbox().is_some() || matches!(network, namespaces::Network::Of { .. });
         if !joins && !record.config.network_disabled {

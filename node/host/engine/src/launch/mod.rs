@@ -22,6 +22,7 @@ mod prepare;
 pub(crate) mod requests;
 mod rights;
 mod seccomp;
+pub mod second_server;
 mod start;
 mod task_files;
 mod task_leases;

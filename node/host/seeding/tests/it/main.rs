@@ -46,6 +46,7 @@ impl Volume {
             subpath: subpath.into(),
             version: version.into(),
             layer: (version != "none").then(|| layer.path().into()),
+            ignored: Vec::new(),
         };
         apply(self.0.path(), &seed).unwrap();
         warning(self.0.path(), subpath).unwrap_or_default()
@@ -235,6 +236,7 @@ fn data_beside_the_folder_stops_the_start() {
         subpath: "files".into(),
         version: "none".into(),
         layer: None,
+        ignored: Vec::new(),
     };
     let refusal = apply(volume.0.path(), &seed).unwrap_err().to_string();
     assert!(refusal.contains("PG_VERSION"), "{refusal}");

@@ -13,7 +13,7 @@ fn query(names: &[&str]) -> VolumeQuery {
     VolumeQuery {
         names: names.iter().map(|name| name.to_string()).collect(),
         services: vec!["db".into()],
-        adopt: false,
+        ..VolumeQuery::default()
     }
 }
 

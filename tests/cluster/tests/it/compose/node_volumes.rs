@@ -97,7 +97,11 @@ fn a_services_data_outlives_its_tasks_on_the_node() {
     assert_eq!(read(host, &second), "one\none");
 
     // Without the label it starts empty, as with Docker. With it again it continues, and the earlier data is kept.
-    ok(host, &format!("{UPDATE} --force --label-rm shoal.compose app_db"));
+    let leave = format!("--label-add shoal.volumes.leave={}", generated.replace('\n', ","));
+    ok(
+        host,
+        &format!("{UPDATE} --force --label-rm shoal.compose {leave} app_db"),
+    );
     let third = container(host, "app_db", &second);
     assert_eq!(read(host, &third), "seed");
     write(host, &third, "two");

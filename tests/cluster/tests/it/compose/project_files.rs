@@ -336,7 +336,7 @@ fn folders_are_used_in_place_or_seeded_or_refused() {
         ],
     );
     second.expect(
-        DEPLOY,
+        &format!("{DEPLOY} --skip-conflicting-files"),
         0,
         &["warning: app_a: /site: the project's changes to b were not applied"],
     );

@@ -191,14 +191,15 @@ impl Operator<'_> {
         Ok(waits)
     }
 
-    /// `docker stack deploy` makes services `sticky`. Such a service may leave its data on a node that is drained or down, and is
-    /// not kept from starting beside a task that stops. Nothing else excuses a loss.
+    /// `docker stack deploy` makes services `sticky`. Such a service may leave its data on a node that is drained or down, but
+    /// never by a deploy, and is not kept from starting beside a task that stops. Nothing else excuses a loss.
     fn check_records(&mut self, sticky: &BTreeSet<Role>) -> Result<(), Failure> {
         for ack in std::mem::take(&mut self.acks) {
             let Err(failure) = self.logs[ack.role as usize].accept(&ack) else {
                 continue;
             };
-            let is_left_behind = self.unavailable.iter().any(|node| self.has_copy(*node, ack.role));
+            let is_left_behind =
+                !self.has_deployed && self.unavailable.iter().any(|node| self.has_copy(*node, ack.role));
             if !sticky.contains(&ack.role) || (failure.kind == LOST && !is_left_behind) {
                 return Err(failure);
             }

@@ -37,6 +37,8 @@ pub struct Operator<'a> {
     pub unavailable: BTreeSet<usize>,
     /// Data was left behind or deleted, so a volume may have several copies.
     pub has_diverged: bool,
+    /// The present step has deployed the stack.
+    pub has_deployed: bool,
     /// The output of the last command.
     pub output: String,
     /// The service and the contents of the last `backup run`.
@@ -73,6 +75,7 @@ impl<'a> Operator<'a> {
             via: 0,
             unavailable: BTreeSet::new(),
             has_diverged: false,
+            has_deployed: false,
             output: String::new(),
             directory,
             snapshot: None,
@@ -84,6 +87,7 @@ impl<'a> Operator<'a> {
     pub fn perform(&mut self, step: Step) -> Outcome {
         self.via = (step.via + usize::from(self.down == Some(step.via))) % 3;
         let stack = self.project.stack.clone();
+        self.has_deployed = false;
         match step.action {
             Action::Deploy(tool) => self.deploy(tool, "--detach"),
             Action::Edit(role) => self.edit(role),
@@ -94,6 +98,8 @@ impl<'a> Operator<'a> {
                 self.run(tool, &format!("stack rm --detach {stack}"))?;
                 self.deploy(Tool::Shoal, "--detach")
             }
+            Action::RenameVolume(tool) => self.rename_volume(tool),
+            Action::SecondStack(tool) => self.deploy_second_stack(tool),
             Action::NewCheckout => {
                 self.project.checkout.as_mut_os_string().push("+");
                 fs::create_dir(&self.project.checkout).unwrap();
@@ -137,13 +143,26 @@ impl<'a> Operator<'a> {
     }
 
     pub fn deploy(&mut self, tool: Tool, options: &str) -> Outcome {
-        fs::write(self.directory.join("input"), self.project.file(tool).to_string()).unwrap();
+        self.deploy_file(
+            tool,
+            options,
+            &self.project.file(tool),
+            &self.project.stack.clone(),
+        )
+    }
+
+    pub fn deploy_file(
+        &mut self,
+        tool: Tool,
+        options: &str,
+        file: &serde_json::Value,
+        stack: &str,
+    ) -> Outcome {
+        self.has_deployed = true;
+        fs::write(self.directory.join("input"), file.to_string()).unwrap();
         self.run(
             tool,
-            &format!(
-                "stack deploy --resolve-image never {options} -c - {}",
-                self.project.stack
-            ),
+            &format!("stack deploy --resolve-image never {options} -c - {stack}"),
         )
     }
 

@@ -90,7 +90,7 @@ impl Project {
         }
     }
 
-    fn key(&self, role: Role) -> String {
+    pub fn key(&self, role: Role) -> String {
         format!("{}{}", role.name(), self.renames.get(&role).unwrap_or(&0))
     }
 

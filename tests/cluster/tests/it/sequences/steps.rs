@@ -27,6 +27,8 @@ pub enum Action {
     Remove(Tool),
     /// Does not wait for the tasks between the two commands.
     RemoveAndDeploy(Tool),
+    RenameVolume(Tool),
+    SecondStack(Tool),
     NewCheckout,
     Rollback,
     RollbackService(Role),
@@ -131,6 +133,11 @@ const FAMILIES: &[Family] = &[
         share: 0.15,
         choose: choose_site_fault,
     },
+    Family {
+        is_in_seed: |seed| seed % 2 == 1,
+        share: 0.3,
+        choose: choose_mistake,
+    },
 ];
 
 /// A longer sequence of the same seed begins with the shorter one.
@@ -217,10 +224,17 @@ fn choose_site_fault(rng: &mut ChaCha8Rng) -> Action {
     Action::BreakSite(pick(rng, &SiteFault::all(node, mtu)))
 }
 
+fn choose_mistake(rng: &mut ChaCha8Rng) -> Action {
+    let tool = pick(rng, &[Tool::Shoal, Tool::Docker]);
+    pick(rng, &[Action::RenameVolume(tool), Action::SecondStack(tool)])
+}
+
 fn repair(action: Action) -> Option<Action> {
     match action {
         Action::Scale(role, 0) => Some(Action::Scale(role, 1)),
-        Action::Remove(_) | Action::Deploy(Tool::Docker) => Some(Action::Deploy(Tool::Shoal)),
+        Action::Remove(_) | Action::Deploy(Tool::Docker) | Action::RenameVolume(Tool::Docker) => {
+            Some(Action::Deploy(Tool::Shoal))
+        }
         Action::Drain { .. } | Action::Interrupt(Interrupted::Drain(_), _) => Some(Action::Activate),
         Action::Down(..) | Action::Protect(Protection::FailOver) => Some(Action::Up),
         Action::Protect(Protection::Standby(false)) => Some(Action::Protect(Protection::Standby(true))),

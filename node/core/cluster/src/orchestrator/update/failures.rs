@@ -23,6 +23,7 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
     let stops = policy.stops_at(counts.failures, counts.slots);
     if stops {
         status::stop(
+            scene.draft.state(),
             &mut service,
             policy.on_failure,
             Cause::TaskEnded(first.id.clone()),

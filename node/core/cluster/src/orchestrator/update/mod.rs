@@ -141,7 +141,13 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
 
 fn stop(scene: &mut Scene<'_, '_>, service: &Service, policy: &UpdatePolicy, cause: Cause) {
     let mut stopped = service.clone();
-    status::stop(&mut stopped, policy.on_failure, cause, scene.wall());
+    status::stop(
+        scene.draft.state(),
+        &mut stopped,
+        policy.on_failure,
+        cause,
+        scene.wall(),
+    );
     scene.draft.update_service(stopped);
 }
 

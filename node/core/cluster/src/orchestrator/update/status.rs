@@ -5,6 +5,7 @@ use crate::orchestrator::Scene;
 use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, ServiceSpec, TaskId, Time, UpdateStatus};
+use shoal_raft_store::State;
 
 const DEADLINE: &str = "the progress deadline";
 const FETCH: &str = "failure to fetch the image";
@@ -89,12 +90,14 @@ pub(super) fn complete(scene: &mut Scene<'_, '_>, service: &Service) {
 }
 
 /// Rolls the update back if `action` asks for that and it is possible; pauses it otherwise.
-pub(super) fn stop(service: &mut Service, action: FailureAction, cause: Cause, wall: Time) {
+pub(super) fn stop(state: &State, service: &mut Service, action: FailureAction, cause: Cause, wall: Time) {
     let due_to = match cause {
         Cause::TaskEnded(task) => format!("due to failure or early termination of task {task}"),
         Cause::Deadline(why) => format!("due to {DEADLINE}: {why}"),
         Cause::Fetch(why) => format!("due to {FETCH} on {why}"),
     };
+    let obstacle =
+        crate::volumes::rollback_obstacle(state, service).filter(|_| action == FailureAction::Rollback);
     let status = service.update_status.get_or_insert_default();
     // After a scaling in mid-update the previous spec makes the failing tasks too.
     let helps = |previous: &mut ServiceSpec| {
@@ -107,10 +110,14 @@ pub(super) fn stop(service: &mut Service, action: FailureAction, cause: Cause, w
         // A rollback is never rolled back.
         status.state = UpdateState::RollbackPaused;
         status.message = format!("rollback paused {due_to}");
+    } else if let Some(obstacle) = obstacle {
+        status.state = UpdateState::Paused;
+        status.message = format!("update paused {due_to}; {obstacle}");
     } else if action == FailureAction::Rollback
         && !service.restarted
-        && let Some(previous) = service.previous_spec.take_if(helps)
+        && let Some(mut previous) = service.previous_spec.take_if(helps)
     {
+        crate::data::protection::roll_back(&service.spec, &mut previous);
         let previous_image = service.previous_image.take();
         service.image = service.image_after(&previous, previous_image);
         service.spec = previous;

@@ -4,7 +4,7 @@ mod findings;
 mod groups;
 mod warnings;
 
-pub use warnings::{note_silent_nodes, warnings, warnings_of_unused};
+pub use warnings::{note_silent_nodes, warnings};
 
 use super::survey::Reports;
 use super::{Affinity, Replica, prototypes, records};

@@ -1,0 +1,67 @@
+//! The paths of a folder that git ignores. Only git knows all rules, and which files are tracked in spite of them.
+
+use crate::commands::upload::walk;
+use anyhow::{Context, Result, ensure};
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// The outermost ignored paths in `folder`; the empty path if that is all of it. Both arguments are canonical.
+pub fn ignored(project: &Path, folder: &Path) -> Result<BTreeSet<String>> {
+    let mut ignored = BTreeSet::new();
+    let Some(repository) = folder.ancestors().find(|above| above.join(".git").exists()) else {
+        return Ok(ignored);
+    };
+    let files = wanted_files(repository, folder)?;
+    // Such as a project in a home directory whose repository ignores everything.
+    if files.is_empty() && (!project.starts_with(repository) || wanted_files(repository, project)?.is_empty())
+    {
+        return Ok(ignored);
+    }
+    let folders: BTreeSet<&Path> = files.iter().flat_map(|file| file.ancestors().skip(1)).collect();
+    walk(folder, |path, name, _| {
+        let has_wanted = folders.contains(path);
+        // Git lists no empty folder, ignored or not.
+        let is_empty = || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none());
+        if !has_wanted && !files.contains(path) && !path.ends_with(".git") && !is_empty() {
+            ignored.insert(name.to_string_lossy().into_owned());
+        }
+        Ok(has_wanted)
+    })?;
+    Ok(ignored)
+}
+
+/// The files and inner repositories in `folder` that are tracked, or could be added.
+fn wanted_files(repository: &Path, folder: &Path) -> Result<BTreeSet<PathBuf>> {
+    let output = Command::new("git")
+        .args([
+            "--literal-pathspecs",
+            "ls-files",
+            "-z",
+            "--cached",
+            "--others",
+            "--exclude-standard",
+            "--",
+        ])
+        .arg(Path::new(".").join(folder.strip_prefix(repository)?))
+        .current_dir(repository)
+        // A hook that deploys has these set for another repository.
+        .env_remove("GIT_DIR")
+        .env_remove("GIT_WORK_TREE")
+        .env_remove("GIT_INDEX_FILE")
+        .stdin(Stdio::null())
+        .output()
+        .context("could not run git")?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(
+        output.status.success(),
+        "git failed: {}",
+        error.lines().next().unwrap_or_default()
+    );
+    let names = String::from_utf8(output.stdout).context("a file's name is not UTF-8")?;
+    Ok(names
+        .split_terminator('\0')
+        .map(|name| repository.join(name))
+        .collect())
+}

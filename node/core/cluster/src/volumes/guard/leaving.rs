@@ -1,0 +1,327 @@
+//! The data that a service has and that a new spec would not give it: by other mounts, or by another node.
+
+use super::mounts::{self, Placed, covering, driver_option, has_mount, has_started, locate, stack};
+use super::{Evidence, Risk, node_name};
+use crate::constraint;
+use crate::task::{is_wanted, occupies};
+use crate::volumes::{Affinity, Replica, VolumeName, is_ruled_out, prototypes, records};
+use shoal_api_types::labels::ServiceOptions;
+use shoal_api_types::mount::{Mount, MountType};
+use shoal_api_types::swarm::ModeKind;
+use shoal_node_core_host::data::{Location, absolute, is_guarded, unless_confirmed};
+use shoal_node_core_host::task::volumes::{generated_for, generated_name};
+use shoal_raft_objects::{CopyState, NodeId, Service, ServiceSpec, TaskState};
+use shoal_raft_store::State;
+use std::collections::BTreeSet;
+
+struct Change<'a> {
+    state: &'a State,
+    new: &'a ServiceSpec,
+    risks: Vec<Risk>,
+}
+
+/// `all` are written together with `new`.
+pub(super) fn risks(state: &State, new: &ServiceSpec, all: &[ServiceSpec], pruned: &[String]) -> Vec<Risk> {
+    let mut change = Change {
+        state,
+        new,
+        risks: Vec::new(),
+    };
+    match state.service_named(&new.name) {
+        Some(old) if is_guarded(&old.spec.labels) => {
+            change.compare_mounts(old);
+            change.compare_generated(&old.spec.name, Some(&old.spec));
+            change.compare_nodes(Some(old));
+        }
+        None if stack(new).is_some() => {
+            // A deploy that removes one service and adds another of the same image renames it.
+            let renamed = pruned.iter().filter_map(|name| state.service_named(name));
+            for old in renamed.filter(|old| mounts::is_same_program(&old.spec, new)) {
+                change.compare_mounts(old);
+                change.compare_generated(&old.spec.name, Some(&old.spec));
+            }
+            change.risks.retain(|risk| {
+                let mut mounts = all.iter().flat_map(|spec| spec.task_template.mounts());
+                !mounts.any(|mount| locate(mount, &mount.source).as_ref() == Some(&risk.data))
+            });
+            change.compare_with_removed();
+            change.compare_generated(&new.name, None);
+            change.compare_nodes(None);
+        }
+        _ => {}
+    }
+    change.risks
+}
+
+/// The reason why the leader must not roll a service back by itself: a replica serves data that the previous spec replaces.
+pub(crate) fn rollback_obstacle(state: &State, service: &Service) -> Option<String> {
+    let previous = service
+        .previous_spec
+        .as_ref()
+        .filter(|_| is_guarded(&service.spec.labels))?;
+    let tasks = state.tasks_of_service(&service.id);
+    tasks
+        .filter(|task| task.status.state == TaskState::Running)
+        .find_map(|task| {
+            let placed = Placed::of(task);
+            let mut written = service
+                .spec
+                .task_template
+                .mounts()
+                .filter(|mount| !mount.read_only && has_mount(&task.spec, mount));
+            written.find_map(|mount| {
+                let (was, now) =
+                    replacement(state, &placed, &service.spec, previous, &absolute(&mount.target))?;
+                Some(format!(
+                    "a rollback would replace {was}, which is in use, by {}",
+                    now?
+                ))
+            })
+        })
+}
+
+/// The data that `old` has at `path` and what `new` has there, if they differ.
+fn replacement(
+    state: &State,
+    placed: &Placed,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+    path: &str,
+) -> Option<(Location, Option<Location>)> {
+    let (was, now) = (
+        placed.data_at(state, old, path)?,
+        placed.data_at(state, new, path),
+    );
+    // A volume needs a new name for new mount options.
+    let [a, b] = [old, new].map(|spec| driver_option(covering(&spec.task_template, path)?.0, "device"));
+    let is_same = |now: &Location| {
+        *now == was || (!was.is_path() && a.is_some() && a == b && now.split().1 == was.split().1)
+    };
+    (!now.as_ref().is_some_and(is_same)).then_some((was, now))
+}
+
+impl Change<'_> {
+    fn add(&mut self, data: Location, node: &NodeId, evidence: Evidence, subject: String, effect: &str) {
+        let problem = format!(
+            "{effect}, and the files in {data} on {} would be left behind",
+            node_name(self.state, node)
+        );
+        if let Some(message) = unless_confirmed(&self.new.labels, &subject, &problem) {
+            self.risks.push(Risk {
+                data,
+                node: node.clone(),
+                evidence,
+                subject,
+                message,
+            });
+        }
+    }
+
+    /// The subject names the path too, so that it confirms no later change of data that is still mounted elsewhere.
+    fn add_replaced(&mut self, was: Location, now: Option<Location>, node: &NodeId, path: &str) {
+        let effect = match now {
+            Some(now) => format!("{path} would get {now}"),
+            None => format!("{path} would lose its mount"),
+        };
+        let subject = format!("{}:{path}", was.as_str());
+        self.add(was, node, Evidence::Files, subject, &effect);
+    }
+
+    fn compare_mounts(&mut self, old: &Service) {
+        let (state, new, had) = (self.state, self.new, &old.spec.task_template);
+        if old.spec.name == new.name && had.mounts().eq(new.task_template.mounts()) {
+            return;
+        }
+        // A new mount also hides what an outer one has at its path.
+        let writable = had
+            .mounts()
+            .chain(new.task_template.mounts())
+            .filter(|mount| !mount.read_only);
+        for path in writable
+            .map(|mount| absolute(&mount.target))
+            .collect::<BTreeSet<_>>()
+        {
+            let Some((mount, _)) = covering(had, &path).filter(|(mount, _)| !mount.read_only) else {
+                continue;
+            };
+            // An update that never started has written nothing, and may be undone.
+            let started = || state.tasks_of_service(&old.id).filter(|task| has_started(task));
+            if started().next().is_some() && !started().any(|task| has_mount(&task.spec, mount)) {
+                continue;
+            }
+            for placed in mounts::replicas(state, old, mount) {
+                if let Some((was, now)) = replacement(state, &placed, &old.spec, new, &path) {
+                    let is_generated = gets_generated(new, was.as_str(), placed.slot);
+                    if !is_generated {
+                        self.add_replaced(was, now, &placed.node, &path);
+                    }
+                }
+            }
+        }
+    }
+
+    /// After `stack rm` only the records tell what the service had.
+    fn compare_with_removed(&mut self) {
+        let (state, new) = (self.state, self.new);
+        for copy in state
+            .volumes()
+            .iter()
+            .filter(|copy| copy.state == CopyState::Current)
+        {
+            let own = copy.members.iter().filter(|member| {
+                member.service == new.name
+                    && Some(&member.stack) == stack(new)
+                    && member.writes
+                    && !member.path.is_empty()
+            });
+            for member in own {
+                let placed = Placed {
+                    slot: member.slots.first().copied().unwrap_or(1),
+                    node: copy.node.clone(),
+                };
+                let path = absolute(&member.path);
+                let now = placed.data_at(state, new, &path);
+                // A record has no subpath.
+                let is_kept = |was: &Location| now.as_ref().is_some_and(|now| now.split().0 == was.split().0);
+                if let Some(was) = Location::of(&copy.name).filter(|was| !is_kept(was)) {
+                    self.add_replaced(was, now, &copy.node, &path);
+                }
+            }
+        }
+    }
+
+    /// Compares the anonymous volumes of `service`, whose spec is `old` unless it was removed.
+    fn compare_generated(&mut self, service: &str, old: Option<&ServiceSpec>) {
+        let (state, new, prefix) = (self.state, self.new, format!("{service}."));
+        // That value is the documented way to give them up.
+        if ServiceOptions::of(&new.labels).affinity == Affinity::None {
+            return;
+        }
+        for copy in state
+            .volumes()
+            .with_prefix(&prefix)
+            .filter(|copy| copy.state == CopyState::Current)
+        {
+            let name = copy.name.as_str();
+            let slot = name.split('.').nth(1).and_then(|slot| slot.parse().ok());
+            let (Some(slot), Some(data)) =
+                (slot.filter(|_| generated_for(name).is_some()), Location::of(name))
+            else {
+                continue;
+            };
+            let mount = mount_for(new, name, slot);
+            let had = match old {
+                Some(old) => gets_generated(old, name, slot),
+                None => mount.is_none_or(|mount| {
+                    records::get(state, &mount.source, &copy.node)
+                        .is_none_or(|other| other.state != CopyState::Current)
+                }),
+            };
+            let is_dropped = mount.is_none() && old.is_some_and(|old| mount_for(old, name, slot).is_some());
+            let is_kept = mount.is_some_and(|mount| mount.source == name)
+                || (gets_generated(new, name, slot) && !is_dropped);
+            if had && !is_kept {
+                let effect = match ServiceOptions::of(&new.labels).compose {
+                    true => "the service would lose an anonymous volume",
+                    false => "only `shoal stack deploy` keeps the service's anonymous volumes",
+                };
+                self.add(data, &copy.node, Evidence::Files, name.into(), effect);
+            }
+        }
+    }
+
+    /// A sticky replica whose data is on a node that cannot take it starts on another one.
+    fn compare_nodes(&mut self, old: Option<&Service>) {
+        let (state, new) = (self.state, self.new);
+        if ServiceOptions::of(&new.labels).affinity != Affinity::Sticky
+            || new.task_template.mounts().all(|mount| mount.read_only)
+            || !matches!(new.mode.kind(), ModeKind::Replicated { replicas: 1.. })
+        {
+            return;
+        }
+        let mut left = unreachable(state, new);
+        if let Some(old) = old.filter(|old| state.tasks_of_service(&old.id).any(|task| is_wanted(task))) {
+            // This change is not the cause of those.
+            left = &left - &unreachable(state, &old.spec);
+            for task in state
+                .tasks_of_service(&old.id)
+                .filter(|task| occupies(task) && has_started(task))
+            {
+                let allows = |spec: &ServiceSpec| {
+                    state
+                        .node(&task.node_id)
+                        .is_some_and(|node| constraint::satisfies(node, &spec.task_template))
+                };
+                if allows(&old.spec) && !allows(new) {
+                    let replica = Replica::with(state, task, Some(new));
+                    let paths = replica.paths(&new.task_template);
+                    left.extend(paths.map(|path| (path.shown(None), task.node_id.clone())));
+                }
+            }
+        }
+        for (name, node) in left {
+            if let Some(data) = Location::of(&name) {
+                let subject = format!(
+                    "{name}@{}",
+                    state
+                        .node(&node)
+                        .map_or(node.as_str(), |node| node.display_name())
+                );
+                self.add(
+                    data,
+                    &node,
+                    Evidence::LocalFiles,
+                    subject,
+                    "the service would start on another node",
+                );
+            }
+        }
+    }
+}
+
+/// The copies of the service's data that its replicas would neither reach nor wait for.
+fn unreachable(state: &State, spec: &ServiceSpec) -> BTreeSet<(String, NodeId)> {
+    let mut all = BTreeSet::new();
+    for task in prototypes(state, spec) {
+        let replica = Replica::with(state, &task, Some(spec));
+        if replica.locate().is_some() {
+            continue;
+        }
+        let is_usable = |id: &NodeId| {
+            state
+                .node(id)
+                .is_some_and(|node| node.is_schedulable() && !is_ruled_out(node, &task))
+        };
+        let is_own = |name: &VolumeName, node: &NodeId| {
+            let user =
+                records::get(state, &name.at(state, node), node).and_then(|copy| copy.last_user.as_ref());
+            user.is_some_and(|user| user.stack == replica.stack())
+        };
+        for name in replica.names().iter().filter(|name| name.writes) {
+            let nodes = replica.place(name).nodes();
+            if !nodes.iter().any(is_usable) {
+                let own = nodes.into_iter().filter(|node| is_own(name, node));
+                all.extend(own.map(|node| (name.at(state, &node), node)));
+            }
+        }
+    }
+    all
+}
+
+/// The mount at the path of the generated volume `name`, which only a hash in that name identifies.
+fn mount_for<'a>(spec: &'a ServiceSpec, name: &str, slot: u64) -> Option<&'a Mount> {
+    let service = generated_for(name)?;
+    spec.task_template
+        .mounts()
+        .find(|mount| generated_name(service, slot, &mount.target) == name)
+}
+
+/// Whether a node gives the replica this volume, provided that its image still declares it.
+fn gets_generated(spec: &ServiceSpec, name: &str, slot: u64) -> bool {
+    let options = ServiceOptions::of(&spec.labels);
+    options.compose
+        && options.affinity != Affinity::None
+        && generated_for(name) == Some(&spec.name)
+        && mount_for(spec, name, slot)
+            .is_none_or(|mount| mount.kind == MountType::Volume && mount.source.is_empty())
+}

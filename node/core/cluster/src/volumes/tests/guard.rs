@@ -1,0 +1,220 @@
+//! The changes that the guard refuses, and the ordinary ones that it admits.
+
+use super::{GROUP, STRICT, World, spec};
+use crate::volumes::survey::Reports;
+use crate::volumes::{Guard, rollback_obstacle, undeclared_sharing};
+use serde_json::{from_value, json};
+use shoal_api_types::event::STACK;
+use shoal_node_core_host::task::volumes::generated_name;
+use shoal_raft_objects::{Availability, FoundVolume, ServiceSpec, Time};
+
+/// A name with `_` is in a stack. Each mount is `SOURCE[/SUBPATH]:TARGET[:ro]`.
+fn service(name: &str, labels: &str, mounts: &str) -> ServiceSpec {
+    let mut spec = spec(name, labels, "", 1);
+    spec.labels.extend(
+        name.split_once('_')
+            .map(|(stack, _)| (STACK.into(), stack.into())),
+    );
+    for text in mounts.split_whitespace() {
+        let parts: Vec<&str> = text.split(':').collect();
+        let mut mount = match parts[0].split_once('/').unwrap_or((parts[0], "")) {
+            ("", path) if !path.is_empty() => json!({"Type": "bind", "Source": parts[0]}),
+            (volume, subpath) => {
+                json!({"Type": "volume", "Source": volume, "VolumeOptions": {"Subpath": subpath}})
+            }
+        };
+        (mount["Target"], mount["ReadOnly"]) = (json!(parts[1]), json!(parts.len() > 2));
+        let container = spec.task_template.container_spec.get_or_insert_default();
+        container.mounts.push(from_value(mount).expect("a mount"));
+    }
+    spec
+}
+
+fn compose(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.labels.insert("shoal.compose".into(), "true".into());
+    spec
+}
+
+fn on(node: &str, mut spec: ServiceSpec) -> ServiceSpec {
+    let placement = json!({"Constraints": [format!("node.hostname=={node}")]});
+    spec.task_template.placement = from_value(placement).expect("a placement");
+    spec
+}
+
+fn running(spec: ServiceSpec) -> World {
+    let mut world = World::new();
+    world.deploy(spec);
+    world
+}
+
+impl World {
+    /// All data has files, unless its name says otherwise.
+    fn refusal(&self, spec: ServiceSpec, pruned: &[String]) -> String {
+        let specs = [spec];
+        let guard = Guard::new(&self.state, Time(1), &specs, pruned);
+        let found = |name: String| FoundVolume {
+            empty: name.contains("empty"),
+            name,
+            ..FoundVolume::default()
+        };
+        let report = guard
+            .query()
+            .unwrap_or_default()
+            .names
+            .into_iter()
+            .map(found)
+            .collect();
+        let refusals = guard.refusals(&[("n1".into(), report)].into());
+        refusals.into_iter().map(|refusal| refusal.message).collect()
+    }
+
+    /// `phrase` is empty for a change that is admitted.
+    #[track_caller]
+    fn expect_refusal(&self, spec: ServiceSpec, phrase: &str) {
+        let refusal = self.refusal(spec, &[]);
+        assert!(
+            refusal.contains(phrase) && refusal.is_empty() == phrase.is_empty(),
+            "{phrase:?} in {refusal:?}"
+        );
+    }
+}
+
+#[test]
+fn other_data_at_a_path_needs_its_own_confirmation() {
+    for (old, new, name) in [
+        ("a:/d", "b:/d", "a:/d"),
+        ("a:/d", "", "a:/d"),
+        ("a:/d", "a:/e", "a:/d"),
+        ("a:/d", "a/sub:/d", "a:/d"),
+        ("a:/d", ":/d", "a:/d"),
+        ("a:/d", "a:/d b:/d/in", "a/in:/d/in"),
+        ("a:/d b:/e", "b:/d a:/e", "a:/d,b:/e"),
+        ("a{{.Task.Slot}}:/d", "b:/d", "a1:/d"),
+        (
+            "s_bind.data/files:/d",
+            "/checkout/data:/d",
+            "s_bind.data/files:/d",
+        ),
+        ("/srv/db:/d", "/srv:/d", "/srv/db:/d"),
+    ] {
+        for (service_name, labels) in [("s_db", ""), ("s_db", GROUP), ("db", STRICT)] {
+            let world = running(service(service_name, labels, old));
+            let first = name.split(',').next().unwrap_or_default();
+            world.expect_refusal(
+                service(service_name, "leave=x:/d", new),
+                &format!("--leave-data {first},"),
+            );
+            world.expect_refusal(service(service_name, &format!("leave={name}"), new), "");
+        }
+        running(service("db", "", old)).expect_refusal(service("db", "", new), "");
+    }
+}
+
+#[test]
+fn ordinary_changes_of_mounts_are_admitted() {
+    for (old, new) in [
+        ("empty:/d", "b:/d"),
+        ("a:/d:ro /srv/conf:/c:ro", ""),
+        (
+            "/var/run/docker.sock:/s /etc/localtime:/t :/anonymous t{{.Task.ID}}:/u",
+            "",
+        ),
+        ("a:/d", "b:/e a:/d/ /srv/conf:/d/conf:ro"),
+        ("a:/d", "a:/d:ro"),
+        ("a:/d", "/var/lib/docker/volumes/a/_data:/d"),
+        ("/srv/app/db/:/app/db", "/srv/app:/app"),
+    ] {
+        running(service("s_db", GROUP, old)).expect_refusal(service("s_db", GROUP, new), "");
+    }
+}
+
+#[test]
+fn data_is_guarded_without_its_node_or_its_service() {
+    let mut world = running(service("s_db", GROUP, "a:/d"));
+    let renamed = [service("s_db", GROUP, "b:/d")];
+    assert_eq!(
+        Guard::new(&world.state, Time(1), &renamed, &[])
+            .refusals(&Reports::new())
+            .len(),
+        1
+    );
+    world.remove("s_db");
+    world.expect_refusal(service("s_db", GROUP, "b:/d"), "a:/d");
+    world.expect_refusal(service("s_db", "", "a:/d"), "");
+}
+
+#[test]
+fn a_deploy_does_not_send_a_replica_to_another_node() {
+    for source in ["a", "/srv/db"] {
+        let db = || service("s_db", "", &format!("{source}:/d"));
+        running(db()).expect_refusal(on("n2", db()), &format!("{source}@n1"));
+        running(db()).expect_refusal(on("n1", db()), "");
+    }
+    let mut world = running(service("s_db", STRICT, "a:/d"));
+    world.set("n1", Availability::Drain);
+    world.expect_refusal(service("s_db", "", "a:/d"), "a@n1");
+    world.expect_refusal(service("s_db", "affinity=none", "a:/d"), "");
+    world.remove("s_db");
+    world.expect_refusal(service("s_db", "", "a:/d"), "a@n1");
+}
+
+#[test]
+fn anonymous_volumes_are_guarded_like_named_ones() {
+    let (mut world, name) = (World::new(), generated_name("s_db", 1, "/d"));
+    world.find(&name, &["n1"]);
+    world.deploy(compose(service("s_db", STRICT, "")));
+    world.expect_refusal(service("s_db", "", ""), &name);
+    world.expect_refusal(compose(service("s_db", STRICT, "a:/d")), &name);
+    for mounts in ["", ":/d", "a:/e", &format!("{name}:/d")] {
+        world.expect_refusal(compose(service("s_db", STRICT, mounts)), "");
+    }
+    let renamed = |mounts: &str| world.refusal(compose(service("s_pg", STRICT, mounts)), &["s_db".into()]);
+    assert!(renamed("").contains(&name));
+    assert_eq!(renamed(&format!("{name}:/d")), "");
+}
+
+#[test]
+fn a_second_server_is_refused_or_else_reported() {
+    let mut world = running(service(
+        "prod_db",
+        GROUP,
+        "a:/d /srv/db:/e /run/x.sock:/s empty:/f",
+    ));
+    for mounts in [
+        "a:/x",
+        "a/sub:/x",
+        "/srv/db/:/x",
+        "/srv/db/base:/x",
+        "/srv:/x",
+        "/var/lib/docker/volumes/a/_data:/x",
+    ] {
+        for name in ["staging_db", "plain"] {
+            world.expect_refusal(service(name, "", mounts), "service prod_db writes to");
+            world.expect_refusal(service(name, "shared=true", mounts), "");
+            world.expect_refusal(service(name, "", &format!("{mounts}:ro")), "");
+            world.expect_refusal(on("n2", service(name, "", mounts)), "");
+        }
+        world.expect_refusal(service("prod_worker", "", mounts), "");
+    }
+    world.expect_refusal(
+        service("staging_db", "", "/srv/db2:/x /run/x.sock:/s /:/host empty:/f"),
+        "",
+    );
+    assert!(undeclared_sharing(&world.state).is_empty());
+    world.deploy(on("n1", service("staging_db", "", "/srv/db:/e")));
+    assert_eq!(undeclared_sharing(&world.state).len(), 1);
+    world.expect_refusal(service("staging_db", "", "/srv/db:/e b:/b"), "");
+
+    let world = running(compose(service("s_db", GROUP, "a:/d")));
+    world.expect_refusal(service("s_renamed", "", "a:/d"), "service s_db writes to");
+}
+
+#[test]
+fn the_leader_does_not_roll_back_from_data_in_use() {
+    for (mounts, is_held) in [("b:/d", true), ("a:/d b:/e", false)] {
+        let mut world = running(service("s_db", STRICT, "a:/d"));
+        world.deploy(service("s_db", STRICT, mounts));
+        let db = world.state.service_named("s_db").expect("a service");
+        assert_eq!(rollback_obstacle(&world.state, db).is_some(), is_held);
+    }
+}
