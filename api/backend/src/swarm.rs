@@ -33,6 +33,8 @@ pub struct UpdateService {
     pub rollback: String,
     /// If nothing but the credentials or the count of replicas changes, the previous spec stays the target of a rollback.
     pub keep_previous: bool,
+    /// The user has removed the backup and standby labels that the spec lacks.
+    pub end_protection: bool,
 }
 
 pub struct RestoreSwarm {

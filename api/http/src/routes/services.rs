@@ -99,6 +99,7 @@ async fn update(
         registry_auth_from: params.get("registryAuthFrom").to_owned(),
         rollback: params.get("rollback").to_owned(),
         keep_previous: params.flag("keepPrevious"),
+        end_protection: params.flag("endProtection"),
     };
     Ok(reply::json(
         &api.swarm.control()?.update_service(&id, options, spec).await?,

@@ -5,6 +5,7 @@ use serde_json::{Value as Json, json};
 use shoal_api_types::labels::SHARED_WITH;
 use shoal_api_types::swarm::ServiceSpec;
 use shoal_api_types::{durations, sizes};
+use shoal_node_core_cluster::data::protection;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -52,6 +53,7 @@ pub(crate) fn changes(old: &ServiceSpec, new: &ServiceSpec, cluster: &Cluster) -
 fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
     let mut spec = spec.clone();
     spec.labels.remove(revision::LABEL);
+    spec.labels.remove(protection::DECLARED);
     let mut all = BTreeMap::new();
     let mut add = |path: String, value: Json| flatten(path, value, &mut all);
     for port in std::mem::take(&mut spec.endpoint_spec.get_or_insert_default().ports) {

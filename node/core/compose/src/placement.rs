@@ -13,6 +13,7 @@ use shoal_api_types::labels::{
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ServiceSpec, Task};
 use shoal_node_core_cluster::constraint;
+use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::validate;
 use std::collections::BTreeSet;
 
@@ -281,7 +282,7 @@ impl<'a> Scene<'a> {
                     set(spec, key, value);
                 }
             }
-            let why = match validate::protection(spec, None) {
+            let why = match validate::protection(&protection::as_stored(None, spec), None) {
                 _ if !is_automatic(spec) => format!("it has {FAILOVER}=manual: remove that label"),
                 Err(why) => why.0,
                 Ok(()) => continue,

@@ -4,10 +4,11 @@ use crate::placement::{constraints_mut, earlier_tie, is_compose, needs_tie, shar
 use crate::stack::dependencies;
 use crate::{Finding, Findings, groups, names, revision};
 use shoal_api_types::labels::{
-    BACKUP, COMPOSE, SHARED_PATHS, STACK_DATA_NODE, STANDBY, ServiceOptions, Shared, VOLUME_AFFINITY,
+    COMPOSE, SHARED_PATHS, STACK_DATA_NODE, ServiceOptions, Shared, VOLUME_AFFINITY,
     VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED,
 };
 use shoal_api_types::swarm::{Service, ServiceSpec};
+use shoal_node_core_cluster::data::protection;
 use shoal_node_core_schedule::cron;
 use std::collections::BTreeSet;
 
@@ -46,18 +47,14 @@ pub fn plan<'a>(services: &[&'a Service]) -> (Vec<Undo<'a>>, Findings) {
         let message = "would use the same data, which no deployed file let them do: deploy the earlier file with --prune";
         findings.refusals.insert(Finding::new(all, message));
     }
-    undos.retain(|undo| {
+    undos.retain_mut(|undo| {
+        let kept = protection::roll_back(&undo.service.spec, &mut undo.spec);
         let name = &undo.spec.name;
+        findings.notes.extend(kept.map(|note| Finding::new(name, note)));
         if revision::is_same_apart_from_label(&undo.spec, &undo.service.spec) {
             let message = "stays, because the deploy only changed the labels that protect its data";
             findings.notes.insert(Finding::new(name, message));
             return false;
-        }
-        for (key, what) in [(BACKUP, "backups"), (STANDBY, "standby copies")] {
-            if undo.service.spec.labels.contains_key(key) && !undo.spec.labels.contains_key(key) {
-                let message = format!("gets no more {what}, because its previous version lacks the label {key}");
-                findings.notes.insert(Finding::new(name, message));
-            }
         }
         let mut needed = dependencies(&undo.spec);
         needed.extend(groups::network_owner(&undo.spec).map(str::to_owned));

@@ -4,7 +4,7 @@ use crate::codes::*;
 use crate::containers::{HEALTH_FAILS, exited, gave_up, out_of_memory, recovery_time, start_failure};
 use shoal_api_types::problems::Problem;
 use shoal_node_core_cluster::orchestrator::Slot;
-use shoal_node_core_cluster::{is_over, is_wanted, node_loss, waits_for};
+use shoal_node_core_cluster::{data, is_over, is_wanted, node_loss, waits_for};
 use shoal_node_core_host::lifecycle::Crashes;
 use shoal_node_core_host::task::{routed_port, start};
 use shoal_raft_objects::{Now, Task, TaskState};
@@ -42,7 +42,7 @@ impl Context<'_> {
             TaskState::Running if self.unhealthy.contains(task.id.as_str()) => {
                 return Some(UNHEALTHY.because(HEALTH_FAILS));
             }
-            TaskState::New | TaskState::Pending if !task.status.err.is_empty() => pending(&task.status.err),
+            TaskState::New | TaskState::Pending if !task.status.err.is_empty() => self.missing_data(task).unwrap_or_else(|| pending(&task.status.err)),
             TaskState::Starting if task.status.err.starts_with(routed_port::UNREACHABLE) => {
                 PORT_UNREACHABLE.because(&task.status.err)
             }
@@ -51,6 +51,15 @@ impl Context<'_> {
         Some(Problem {
             since: timestamp(task.meta.created_at.0),
             ..found
+        })
+    }
+
+    fn missing_data(&self, task: &Task) -> Option<Problem> {
+        let missing = data::missing(self.state, task, None)?;
+        Some(Problem {
+            detail: missing.message,
+            hint: missing.command.unwrap_or_default(),
+            ..DATA_MISSING.because(format!("its data is missing on {}: check first that the disk is mounted", missing.node))
         })
     }
 

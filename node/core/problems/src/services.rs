@@ -52,7 +52,10 @@ impl Context<'_> {
                 stack: stack_of(|key| service.spec.labels.get(key).map(String::as_str))
                     .unwrap_or_default()
                     .into(),
-                hint: format!("shoal service {verb} {name}"),
+                hint: match found.code == DATA_MISSING.0 && !found.hint.is_empty() {
+ true => found.hint.clone(),
+ false => format!("shoal service {verb} {name}"),
+},
                 ..found
             })
         };

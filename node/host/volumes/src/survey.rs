@@ -1,4 +1,4 @@
-//! Which of a cluster's volumes and host paths this node has. Absence makes a task start without data, so doubt is an error.
+//! Which of a cluster's volumes and host paths this node has. Absence may let a task start without data, so doubt is an error.
 
 use crate::api::Volumes;
 use crate::error::{Error, Result, blocking};
@@ -61,6 +61,24 @@ impl Volumes {
         let (examined, in_plugins) = tokio::try_join!(examined, self.in_plugins(&unknown, deadline))?;
         let mut all: Vec<FoundVolume> = examined.into_iter().flatten().chain(in_plugins).collect();
         self.table.add_writers(&mut all);
+        let (table, removals) = (self.table.clone(), query.removals);
+        let mut all = blocking(move || {
+            all.retain(|found| table.recognize(found));
+            for name in unknown
+                .into_iter()
+                .filter(|name| removals && table.was_removed(name))
+            {
+                if all.iter().all(|found| found.name != name) {
+                    all.push(FoundVolume {
+                        name,
+                        removed: true,
+                        ..FoundVolume::default()
+                    });
+                }
+            }
+            Ok(all)
+        })
+        .await?;
         all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
@@ -81,7 +99,26 @@ impl Volumes {
         // The survey leaves out the copy of a move, with which no container starts until it is complete.
         let exists =
             |name: &String| found.iter().any(|found| found.name == *name) || self.table.is_locked(name);
-        Ok((holds, names.iter().find(|name| !exists(name)).cloned()))
+        let missing: Vec<&String> = names.iter().filter(|name| !exists(name)).collect();
+        missing.iter().for_each(|name| self.table.trace_missed(name));
+        Ok((holds, missing.first().map(|name| (*name).clone())))
+    }
+
+    /// Takes this volume or host path for a task's data, even if it is empty and has replaced another.
+    pub async fn accept(&self, name: &str) {
+        let mut folder = None;
+        if name.starts_with('/') {
+            folder = self
+                .host_paths
+                .examine(name, Instant::now() + TIMEOUT)
+                .await
+                .ok()
+                .flatten();
+        }
+        let identity = folder
+            .filter(|folder| !folder.on_network)
+            .map(|folder| folder.identity);
+        self.table.accept(name, identity.as_deref());
     }
 
     /// Of a volume that is known without asking a plugin.

@@ -290,6 +290,9 @@ impl VolumeTable {
     }
 
     pub(super) fn emit(&self, action: &str, name: &str, driver: &str) {
+        if driver == LOCAL {
+            self.trace_event(action, name);
+        }
         let attributes = BTreeMap::from([("driver".to_string(), driver.to_string())]);
         self.events.publish(action, name, attributes);
     }

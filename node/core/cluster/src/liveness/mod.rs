@@ -169,6 +169,15 @@ pub(crate) fn judge(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
     wake_at
 }
 
+/// Whether the host of `former` has left the cluster, and has joined again as `node`.
+pub(crate) fn is_rejoined_as(former: &Node, node: &Node) -> bool {
+    former.meta.created_at < node.meta.created_at
+        && former.description.hostname == node.description.hostname
+        && !node.status.addr.is_empty()
+        && former.status.addr == node.status.addr
+        && former.description.images_addr == node.description.images_addr
+}
+
 struct Judge<'a> {
     state: &'a State,
     memory: &'a Memory,
@@ -192,6 +201,10 @@ impl Judge<'_> {
             } else if !is_down {
                 return (node.status.state, None);
             }
+        }
+        // Its host responds to probes, but has none of its tasks.
+        if self.state.nodes().iter().any(|other| is_rejoined_as(node, other)) {
+            return (NodeState::Down, None);
         }
         // Earlier managers would keep routing to the tasks of a dead host unless these are shut down.
         if !self.state.managers_support(FeatureLevel::V4) {

@@ -72,7 +72,7 @@ pub fn data_sets(state: &State, service: &Service) -> Vec<DataSet> {
 /// Whether the records count this copy of a volume as usable data.
 pub(crate) fn has_data(state: &State, name: &str, node: &NodeId) -> bool {
     records::get(state, name, node)
-        .is_some_and(|copy| matches!(copy.state, CopyState::Current | CopyState::Found))
+        .is_some_and(|copy| matches!(copy.state, CopyState::Current | CopyState::Found) && !copy.missing)
 }
 
 /// Only the id is known of a removed node.

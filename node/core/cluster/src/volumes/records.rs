@@ -4,6 +4,7 @@
 
 use super::copies::is_external;
 use super::{Replica, VolumeName, may_have_data};
+use crate::data;
 use crate::draft::Draft;
 use crate::task::{by_age, is_assigned, is_on_lost_node, occupies};
 use shoal_api_types::swarm::VolumeRecord;
@@ -39,8 +40,7 @@ pub(crate) fn users<'a>(state: &'a State, copy: &'a Volume) -> impl Iterator<Ite
     tasks
         .filter(|task| is_assigned(task) && may_have_data(task))
         .filter(|task| {
-            let replica = Replica::of(state, task);
-            let mut names = replica.names().into_iter().chain(replica.paths(&task.spec));
+            let mut names = super::names_and_paths(state, task).into_iter();
             names.any(|name| name.mounted && name.at(state, &copy.node) == copy.name)
         })
 }
@@ -55,7 +55,13 @@ pub(super) fn is_moving(state: &State, name: &str) -> bool {
 }
 
 /// The write that stores `record`, unless it is stored already.
-pub(crate) fn store(state: &State, record: Volume) -> Option<Write> {
+pub(crate) fn store(state: &State, mut record: Volume) -> Option<Write> {
+    let old = state
+        .volume(&record.id)
+        .filter(|_| record.state != CopyState::Found);
+    if old.is_some_and(|old| (&old.members, old.missing) != (&record.members, record.missing)) {
+        record.mark_changed();
+    }
     match state.volume(&record.id) {
         None => Some(Write::Create(record.into())),
         Some(old) => (**old != record).then(|| Write::Update {
@@ -66,7 +72,7 @@ pub(crate) fn store(state: &State, record: Volume) -> Option<Write> {
 }
 
 /// The record of a copy in the state `to`.
-pub(super) fn changed(state: &State, name: &str, node: &NodeId, to: CopyState) -> Volume {
+pub(crate) fn changed(state: &State, name: &str, node: &NodeId, to: CopyState) -> Volume {
     let mut record = get(state, name, node).map_or_else(
         || Volume::new(name, node, CopyState::Removed),
         |old| Volume::clone(old),
@@ -76,7 +82,9 @@ pub(super) fn changed(state: &State, name: &str, node: &NodeId, to: CopyState) -
     }
     if matches!(to, CopyState::Removed | CopyState::Released) {
         record.last_user = None;
+        record.members.clear();
     }
+    record.missing = false;
     if let Some(node) = state.node(node) {
         record.hostname.clone_from(&node.description.hostname);
     }
@@ -96,6 +104,7 @@ pub fn hand_over(state: &State, from: (&str, &NodeId), to: (&str, &NodeId)) -> V
     let mut new = changed(state, to.0, to.1, CopyState::Current);
     new.epoch = new.epoch.max(old.epoch + 1);
     new.last_user.clone_from(&old.last_user);
+    new.members.clone_from(&old.members);
     let both = [old, new].into_iter().filter(|_| enabled(state));
     both.filter_map(|record| store(state, record)).collect()
 }
@@ -111,10 +120,8 @@ pub(crate) fn observe(draft: &mut Draft<'_>, service: &ServiceId) {
     tasks.sort_by(|a, b| by_age(b, a));
     let mut superseded = BTreeSet::new();
     for task in &tasks {
-        for name in super::names(draft.state(), task)
-            .iter()
-            .filter(|name| name.mounted)
-        {
+        let names = Replica::of(draft.state(), task).recorded();
+        for name in names.iter().filter(|name| name.mounted) {
             let key = (task.slot, name.shown(None));
             if superseded.contains(&key) {
                 continue;
@@ -127,9 +134,10 @@ pub(crate) fn observe(draft: &mut Draft<'_>, service: &ServiceId) {
             }
         }
     }
+    data::record(draft, service);
 }
 
-/// Records that `task` gets its copies on its node. Returns those that have to exist there, if it is strict.
+/// Records that `task` gets its copies on its node. Returns those that have to exist there.
 pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
     let mut existing = Vec::new();
     if !enabled(draft.state()) || task.slot == 0 {
@@ -149,6 +157,10 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
             Some(CopyState::Current | CopyState::Found) if replica.is_strict() => {
                 existing.push(text.clone());
                 CopyState::Current
+            }
+            Some(CopyState::Current) if data::is_required(state, task) => {
+                existing.push(text);
+                continue;
             }
             Some(CopyState::Current | CopyState::Found) => continue,
             None if !replica.is_strict() => continue,
@@ -209,7 +221,10 @@ impl Replica<'_> {
             None if is_sure && self.is_strict() && occupies(task) && task.move_id.is_empty() => Reserved,
             _ => return None,
         };
-        Some(self.used(changed(state, &text, &task.node_id, to)))
+        let mut record = changed(state, &text, &task.node_id, to);
+        record.missing =
+            get(state, &text, &task.node_id).is_some_and(|old| old.missing) && !(has_run && occupies(task));
+        Some(self.used(record))
     }
 
     /// Makes the task the copy's last user. A service that may leave its data does not displace one that may not.
@@ -240,7 +255,8 @@ pub fn choose(state: &State, name: &str, node: &NodeId) -> Result<Vec<Write>, St
 }
 
 pub(super) fn chosen(state: &State, name: &str, node: &NodeId) -> Result<Vec<Volume>, String> {
-    let record = get(state, name, node).filter(|record| record.state != CopyState::Removed);
+    let record =
+        get(state, name, node).filter(|record| record.state != CopyState::Removed && !record.missing);
     if record.ok_or("the node has no such volume")?.state == CopyState::External {
         return Ok(Vec::new());
     }
@@ -260,6 +276,13 @@ pub(super) fn chosen(state: &State, name: &str, node: &NodeId) -> Result<Vec<Vol
         .filter_map(|other| other.last_user.as_ref())
         .max_by_key(|user| user.index);
     own.last_user = own.last_user.or(last.cloned());
+    if let Some(other) = others
+        .iter()
+        .filter(|other| !other.members.is_empty())
+        .max_by_key(|other| other.epoch)
+    {
+        own.members.clone_from(&other.members);
+    }
     Ok(ended.chain([own]).collect())
 }
 
@@ -287,8 +310,11 @@ fn check_idle<'a>(
     }
     crate::standby::check_settled(state, name)?;
     let mut tasks = copies.flat_map(|copy| users(state, copy));
-    // One that is about to be refused for a missing path must not block the remedy.
-    let has_started = |task: &Task| task.status.state >= TaskState::Ready || !name.starts_with('/');
+    // One that is about to be refused for missing data must not block the remedy.
+    let has_started = |task: &Task| {
+        let is_missing = get(state, name, &task.node_id).is_some_and(|copy| copy.missing);
+        task.status.state >= TaskState::Ready || !(name.starts_with('/') || is_missing)
+    };
     match tasks.find(|task| occupies(task) && has_started(task) && !is_on_lost_node(state, task)) {
         Some(task) => Err(format!(
             "task {} uses the copy on {}: scale its service to 0 first",

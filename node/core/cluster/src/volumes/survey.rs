@@ -2,10 +2,11 @@
 
 use super::records::{self, changed, users};
 use super::{Affinity, Replica, prototypes};
+use crate::liveness;
 use crate::task::{is_wanted, occupies};
 use shoal_node_core_host::task::volumes::generated_for;
 use shoal_raft_objects::{
-    CopyState, FoundVolume, Kind, NodeId, NodeState, ServiceSpec, TaskState, Volume, VolumeQuery,
+    CopyState, FeatureLevel, FoundVolume, Kind, NodeId, NodeState, ServiceSpec, TaskState, Volume, VolumeQuery,
     VolumeStorage, Write,
 };
 use shoal_raft_store::State;
@@ -36,7 +37,7 @@ pub fn of_services<'a>(
             // A name with the node in it is found by the nodes' regular reports.
             names.extend(
                 replica
-                    .names()
+                    .recorded()
                     .iter()
                     .filter_map(|name| name.fixed().map(str::to_owned)),
             );
@@ -45,7 +46,7 @@ pub fn of_services<'a>(
     (!names.is_empty() || !services.is_empty()).then(|| VolumeQuery {
         names: names.into_iter().collect(),
         services: services.into_iter().collect(),
-        adopt: false,
+        ..VolumeQuery::default()
     })
 }
 
@@ -76,7 +77,7 @@ pub fn of_unconfirmed(state: &State) -> BTreeMap<NodeId, VolumeQuery> {
         let node = state.node(&record.node);
         if let Some(node) = node.filter(|node| node.status.state == NodeState::Ready)
             && (record.state == CopyState::Reserved
-                || record.empty
+                || record.empty || record.missing
                 || !is_reported(state, &record.name, &node.id))
         {
             queries
@@ -144,16 +145,22 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
             !records::is_moving(state, name) && !crate::standby::is_activating(state, name, node)
         }) {
             match found.get(name) {
+                Some(found) if found.removed => writes.extend(absent(state, name, node, true)),
                 Some(found) => match before_rejoining(state, node, found) {
                     Some(old) => {
                         let mut new = changed(state, name, node, CopyState::Current);
                         new.last_user.clone_from(&old.last_user);
+                        new.members.clone_from(&old.members);
                         writes.extend(records::mark(state, name, &old.node, CopyState::Removed));
                         writes.extend(records::store(state, new));
                     }
                     None => writes.extend(present(state, node, found)),
                 },
-                None => writes.extend(absent(state, name, node)),
+                // Nodes of earlier releases report no removals.
+                None if state.node(node).is_some_and(|node| node.description.feature_level() < FeatureLevel::V8) => {
+                    writes.extend(absent(state, name, node, true))
+                }
+                None => writes.extend(absent(state, name, node, false)),
             }
         }
     }
@@ -162,9 +169,13 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
 
 /// The record of the same copy from before its host left the cluster and joined again, or before a restore of the cluster.
 fn before_rejoining<'a>(state: &'a State, id: &NodeId, found: &'a FoundVolume) -> Option<&'a Arc<Volume>> {
-    let is_new =
-        !(found.empty || found.external || found.outgoing) && records::get(state, &found.name, id).is_none();
-    let node = state.node(id).filter(|_| is_new)?;
+    let node = state.node(id).filter(|_| !(found.empty || found.external || found.outgoing))?;
+    // A survey may have come before the former node was marked down.
+    let is_new = |old: &Volume| {
+        records::get(state, &found.name, id).is_none_or(|own| {
+            own.state == CopyState::Found && state.node(&old.node).is_some_and(|former| liveness::is_rejoined_as(former, node))
+        })
+    };
     let mut namesakes = state
         .nodes()
         .iter()
@@ -173,9 +184,11 @@ fn before_rejoining<'a>(state: &'a State, id: &NodeId, found: &'a FoundVolume) -
         return None;
     }
     records::named(state, &found.name).find(|old| {
+        let used = old.last_user.as_ref().map_or(old.meta.updated_at, |user| user.at.max(old.meta.created_at));
         old.state == CopyState::Current
+            && is_new(old)
             && old.hostname == node.description.hostname
-            && old.meta.updated_at < node.meta.created_at
+            && used < node.meta.created_at
     })
 }
 
@@ -196,7 +209,7 @@ fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
         Some(Reserved) if found.empty => Reserved,
         Some(Reserved) if old.is_some_and(|old| old.last_user.is_some()) => Current,
         // An empty folder is no reason to choose a node.
-        _ if found.empty && found.name.starts_with('/') => return absent(state, &found.name, node),
+        _ if found.empty && found.name.starts_with('/') => return absent(state, &found.name, node, false),
         _ => Found,
     };
     let mut record = changed(state, &found.name, node, to);
@@ -207,7 +220,8 @@ fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
     records::store(state, record)
 }
 
-fn absent(state: &State, name: &str, node: &NodeId) -> Option<Write> {
+/// Current data is also absent while its disk is not mounted, so it counts as missing unless it `was_removed`.
+fn absent(state: &State, name: &str, node: &NodeId, was_removed: bool) -> Option<Write> {
     let removed = || records::mark(state, name, node, CopyState::Removed);
     let is_reported = is_reported(state, name, node);
     let Some(record) = records::get(state, name, node) else {
@@ -218,16 +232,32 @@ fn absent(state: &State, name: &str, node: &NodeId) -> Option<Write> {
         CopyState::Reserved => {
             tasks.iter().any(|task| occupies(task)) || state.clock().since(record.meta.changed) < RESERVATION
         }
-        // A folder is also missing while its disk is not mounted.
-        CopyState::Current if name.starts_with('/') => {
-            tasks.iter().any(|task| task.desired < TaskState::Remove)
-        }
         _ => tasks
             .iter()
             .any(|task| occupies(task) && task.status.state >= TaskState::Ready),
     };
+    let is_needed = match name.starts_with('/') {
+        // The daemon removes no folders. A user does, after removing their services.
+        true => {
+            record.missing
+                || tasks.iter().any(|task| task.desired < TaskState::Remove)
+                || record.members.iter().any(|member| state.service_named(&member.service).is_some())
+        }
+        false => !was_removed,
+    };
+    // It became current only because its first task might have started without reporting it.
+    let was_never_created = !is_reported
+        && !record.missing
+        && tasks.iter().all(|task| task.status.container.is_none())
+        && tasks.iter().any(|task| {
+            matches!(task.status.state, TaskState::Failed | TaskState::Orphaned) && !task.existing_volumes.contains(&record.name)
+        });
     match is_kept {
         true => None,
+        false if record.state == CopyState::Current && is_needed && !was_never_created => {
+            let missing = Volume { missing: true, ..Volume::clone(record) };
+            records::store(state, missing)
+        }
         false if is_reported || !tasks.is_empty() => removed(),
         false => Some(delete(record)),
     }

@@ -9,6 +9,7 @@ use crate::stack::IMAGE_LABEL;
 use crate::{Content, Service};
 use serde_json::json;
 use shoal_api_types::swarm::{ServiceSpec, TaskSpec};
+use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::{defaults, http, validate};
 use shoal_node_core_host::{labels, task};
 use shoal_node_core_schedule::{cron, depends};
@@ -230,7 +231,7 @@ fn validate_spec(spec: &ServiceSpec) -> Result<(), Box<dyn std::error::Error>> {
     validate::choices(spec)?;
     labels::check_service(spec, None)?;
     validate::service(spec)?;
-    validate::protection(spec, None)?;
+    validate::protection(&protection::as_stored(None, spec), None)?;
     http::requested(spec)?;
     shoal_node_core_schedule::check(spec)?;
     validate::task(&spec.task_template)?;

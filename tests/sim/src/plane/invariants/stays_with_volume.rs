@@ -1,6 +1,7 @@
 //! A replica with a volume is assigned to the node where it last ran, unless an operator has released it.
 
 use super::{Verdict, changed};
+use crate::plane::disk::mounts;
 use shoal_node_core_cluster::volumes::records;
 use shoal_node_core_cluster::{constraint, moves};
 use shoal_raft_objects::{Availability, CopyState, Node, Task, TaskState, VolumeStorage};
@@ -19,7 +20,7 @@ pub fn check(before: &State, after: &State) -> Verdict {
         {
             continue;
         }
-        let name = volume.source.replace("{{.Task.Slot}}", &new.slot.to_string());
+        let (name, _) = mounts(new).into_iter().next().unwrap_or_default();
         let ran = before.tasks_of_slot(&new.service_id, new.slot).filter(|task| {
             task.status.container.is_some()
                 && task.desired < TaskState::Remove

@@ -4,7 +4,7 @@ use super::{Host, World};
 use crate::plane::agents::Agent;
 use shoal_node_core_cluster::allocator::{SubnetRequest, networks};
 use shoal_node_core_cluster::concern::Touched;
-use shoal_node_core_cluster::{Memory, mesh};
+use shoal_node_core_cluster::{Memory, data, mesh};
 use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::service::UpdateState;
@@ -125,9 +125,10 @@ impl World {
 
     /// `docker service rollback`; changes nothing without a previous spec.
     pub fn roll_back(&mut self, name: &str) {
-        if let Some(previous) = self.service(name).and_then(|service| service.previous_spec) {
+        if let Some(mut previous) = self.service(name).and_then(|service| service.previous_spec) {
             let started_at = Some(self.now);
             self.change(name, |service| {
+                data::protection::roll_back(&service.spec, &mut previous);
                 service.spec = previous;
                 service.update_status = Some(UpdateStatus {
                     state: UpdateState::RollbackStarted,

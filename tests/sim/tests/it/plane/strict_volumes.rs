@@ -225,3 +225,19 @@ fn a_rollback_regains_a_volume_that_no_other_has_taken() {
         expect(&mut world, "b", 0, "service a writes to volume data");
     }
 }
+
+#[test]
+fn a_second_writer_does_not_return_when_its_history_is_deleted() {
+    let mut world = with_records(1);
+    let lines: [&str; 4] = [
+        &format!("create a {STRICT}"),
+        "update a volume=other image=broken",
+        &format!("create b {STRICT}"),
+        "rollback a",
+    ];
+    play(&mut world, &lines);
+    for cpus in [1, 2, 3].repeat(3) {
+        play(&mut world, &[&format!("update a cpus={cpus}")]);
+        expect(&mut world, "a", 0, "service b writes to volume data");
+    }
+}

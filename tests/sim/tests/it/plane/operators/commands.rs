@@ -2,7 +2,9 @@
 
 use super::file::Tool;
 use super::model::{Model, node};
+use shoal_api_types::labels::{COMPOSE, STANDBY};
 use shoal_api_types::swarm::VolumePlanRequest;
+use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::moves;
 use shoal_node_core_cluster::volumes::{self, records, survey};
 use shoal_raft_objects::{Availability, CopyState, MovePhase, NodeId, ReplicaMove, ServiceSpec, VolumeQuery};
@@ -28,10 +30,13 @@ impl Model {
 
     /// Ends after `count` services, as with Ctrl-C.
     pub fn deploy(&mut self, tool: Tool, prune: bool, count: usize) -> Outcome {
-        let specs = self.file.specs(tool);
+        let mut specs = self.file.specs(tool);
         let mut pruned = self.service_names();
         pruned.retain(|name| prune && specs.iter().all(|spec| spec.name != *name));
         if tool == Tool::Shoal {
+            for spec in &mut specs {
+                protection::deploy(self.world.service(&spec.name).as_ref().map(|old| &old.spec), spec)?;
+            }
             let query = survey::of_services(&self.world.state, &specs).unwrap();
             let reports = self.survey(&query, None);
             let request = VolumePlanRequest {
@@ -45,6 +50,7 @@ impl Model {
                 self.seen.insert("deploy refused");
                 return Err(refusal.message.clone());
             }
+            self.guard(&specs, &pruned)?;
             proposals
                 .into_iter()
                 .for_each(|proposal| self.store(proposal.writes));
@@ -53,10 +59,43 @@ impl Model {
             self.compose = None;
         }
         pruned.iter().for_each(|name| self.world.remove(name));
-        specs.into_iter().take(count).for_each(|spec| self.write(spec));
+        specs
+            .into_iter()
+            .take(count)
+            .try_for_each(|spec| self.try_write(spec))
+    }
+
+    fn guard(&self, specs: &[ServiceSpec], pruned: &[String]) -> Outcome {
+        let guard = volumes::Guard::new(&self.world.state, self.world.now, specs, pruned);
+        let reports = guard
+            .query()
+            .map(|query| self.gather(&query, None))
+            .unwrap_or_default();
+        guard
+            .refusals(&reports)
+            .into_iter()
+            .next()
+            .map_or(Ok(()), |refusal| Err(refusal.message))
+    }
+
+    /// Creates or updates a service as the manager does.
+    pub fn try_write(&mut self, mut spec: ServiceSpec) -> Outcome {
+        self.look_for_data(&spec);
+        let old = self.world.service(&spec.name).map(|old| old.spec);
+        protection::apply(&self.world.state, old.as_ref(), &mut spec, false)?;
+        self.guard(std::slice::from_ref(&spec), &[])?;
+        let ends =
+            old.is_some_and(|old| old.labels.contains_key(STANDBY)) && !spec.labels.contains_key(STANDBY);
+        assert!(
+            !ends || spec.labels.contains_key(COMPOSE),
+            "another client ended the standby of {}",
+            spec.name
+        );
+        self.write(spec);
         Ok(())
     }
 
+    /// Stores the spec unchecked.
     pub fn write(&mut self, spec: ServiceSpec) {
         self.look_for_data(&spec);
         match self.world.service(&spec.name) {
@@ -92,7 +131,9 @@ impl Model {
                 .filter(|service| !service.spec.mode.is_job());
             if let Some(previous) = service.and_then(|service| service.previous_spec) {
                 self.look_for_data(&previous);
-                self.world.roll_back(&name);
+                if self.guard(&[previous], &[]).is_ok() {
+                    self.world.roll_back(&name);
+                }
             }
         }
     }
@@ -285,8 +326,10 @@ impl Model {
                 records::get(&state, &name, at).is_some_and(|record| record.state == CopyState::Current);
             if is_current || self.holder(&name).as_ref() == Some(at) {
                 self.acknowledged.remove(&name);
+                self.is_backed_up &= name != "app_data";
             }
             self.disk(at).remove(&name);
+            self.removed.insert((at.clone(), name));
         }
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! Generated sequences of what operators do to a stack with data. No container may start on an empty or older copy, no volume may
-//! have two undeclared writers, and a service that does not run says why.
+//! have two undeclared writers, no protection may end unasked, and a service that does not run says why.
 //!
 //! `SHOAL_SEEDS` and `SHOAL_FIRST_SEED` choose the sequences. One that fails is shrunk before it is shown.
 
 mod commands;
+mod data;
 mod file;
 mod groups;
 mod model;
@@ -57,6 +58,9 @@ enum Step {
     ResetStandby,
     RunBackup,
     RestoreBackup(usize),
+    SetBackup(&'static str),
+    RenameVolume(Tool),
+    BootWithoutDisk,
 }
 
 /// A step, and the milliseconds until the next one.
@@ -74,7 +78,7 @@ fn generate(dice: &mut Dice) -> (File, Sequence) {
         let node = 1 + dice.below(3);
         let role = ["db", "db", "web", "worker"][dice.below(4)];
         let volume = ["app_data", "app_files"][dice.below(2)];
-        let step = match dice.below(if at == 0 { 6 } else { 46 }) {
+        let step = match dice.below(if at == 0 { 6 } else { 54 }) {
             0..=2 => Step::Deploy(Tool::Shoal),
             3 => Step::Deploy([Tool::Docker, Tool::Tied(node)][dice.below(2)]),
             4 => Step::InterruptedDeploy(dice.below(4)),
@@ -105,6 +109,9 @@ fn generate(dice: &mut Dice) -> (File, Sequence) {
             36 => Step::ResetStandby,
             37 | 38 => Step::RunBackup,
             39 | 40 => Step::RestoreBackup(node),
+            41..=44 => Step::SetBackup(if dice.chance(85) { "store" } else { "off" }),
+            45 | 46 => Step::RenameVolume([Tool::Shoal, Tool::Docker][dice.below(2)]),
+            47 | 48 => Step::BootWithoutDisk,
             _ => Step::Heal,
         };
         let longest = [0, 100, 1_000, 5_000, 5_000, 30_000][dice.below(6)];
@@ -184,6 +191,9 @@ impl Model {
             Step::ResetStandby => return self.reset_standby(self.file.db()),
             Step::RunBackup => return self.run_backup(),
             Step::RestoreBackup(at) => return self.restore_backup(&node(at)),
+            Step::SetBackup(target) => return self.set_backup(target),
+            Step::RenameVolume(tool) => return self.rename_volume(tool),
+            Step::BootWithoutDisk => return self.boot_without_disk(),
             Step::Heal => self.heal(),
             Step::NewLeader => self.world.change_leader(),
         }
@@ -301,7 +311,7 @@ fn no_sequence_loses_a_record_or_adds_a_writer() {
     }
     assert!(failed.is_empty(), "seeds {failed:?} failed:\n{stories}");
     assert!(
-        count < 50 || seen.len() == 9,
+        count < 50 || seen.len() == 10,
         "the sequences did little: {seen:?}"
     );
 }

@@ -1,13 +1,13 @@
 //! The world with disks, the leader's work on them, and the checks of what the containers find there.
 
 use super::file::{File, ROLE};
-use shoal_api_types::labels::COMPOSE;
+use shoal_api_types::labels::VOLUME_GROUP;
 use shoal_node_core_cluster::volumes::survey::{self, Reports};
 use shoal_node_core_cluster::{explain, moves};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
-    MoveOutcome, MovePhase, MovedVolume, NodeId, ReplicaMove, Task, TaskId, Time, VolumeQuery, VolumeStorage,
-    Write, held_volume,
+    FoundVolume, MoveOutcome, MovePhase, MovedVolume, NodeId, ReplicaMove, Task, TaskId, Time, VolumeQuery,
+    VolumeStorage, Write, held_volume,
 };
 use shoal_tests_sim::plane::disk::{Mark, Volume, mounts};
 use shoal_tests_sim::plane::standby::{Standbys, TICK};
@@ -35,6 +35,10 @@ pub struct Model {
     pub standbys: Standbys,
     /// The last backup of `db`, by volume.
     pub backup: BTreeMap<String, Vec<u64>>,
+    /// A user has turned on the backups of `db`, and has neither ended them nor removed its data.
+    pub is_backed_up: bool,
+    /// The volumes whose removal a node reports.
+    pub removed: BTreeSet<(NodeId, String)>,
     next_tick: Time,
     written: u64,
     surveys: u64,
@@ -74,6 +78,8 @@ impl Model {
             seen: BTreeSet::new(),
             standbys: Standbys::default(),
             backup: BTreeMap::new(),
+            is_backed_up: false,
+            removed: BTreeSet::new(),
             next_tick: Time::ZERO,
             written: 0,
             surveys: 0,
@@ -131,6 +137,25 @@ impl Model {
     }
 
     pub fn survey(&mut self, query: &VolumeQuery, only: Option<&NodeId>) -> Reports {
+        let reports = self.gather(query, only);
+        let mut all = reports.clone();
+        for (node, name) in self.removed.iter().filter(|(_, name)| query.names.contains(name)) {
+            if let Some(found) = all
+                .get_mut(node)
+                .filter(|found| found.iter().all(|own| own.name != *name))
+            {
+                found.push(FoundVolume {
+                    name: name.clone(),
+                    removed: true,
+                    ..FoundVolume::default()
+                });
+            }
+        }
+        self.store(survey::apply(&self.world.state, query, &all));
+        reports
+    }
+
+    pub fn gather(&self, query: &VolumeQuery, only: Option<&NodeId>) -> Reports {
         let mut reports = Reports::new();
         for (id, host) in &self.world.hosts {
             if self.is_reachable(id) && only.is_none_or(|only| only == id) {
@@ -143,7 +168,6 @@ impl Model {
                 reports.insert(id.clone(), found);
             }
         }
-        self.store(survey::apply(&self.world.state, query, &reports));
         reports
     }
 
@@ -245,6 +269,7 @@ impl Model {
         // The file lets different services share a volume, but never two servers of one.
         let mut writers = BTreeMap::new();
         for (user, role, node, name, writes) in uses {
+            self.removed.remove(&(node.clone(), name.clone()));
             let found = self.disk(&node).get(&name).cloned();
             let found = found.unwrap_or_else(|| panic!("{name} was deleted under {user} on {node}"));
             assert!(
@@ -254,13 +279,13 @@ impl Model {
             if !writes && !self.acknowledged.contains_key(&name) {
                 continue;
             }
-            // Without the labels of `shoal stack deploy`, host paths and anonymous volumes tie no service to a node.
+            // Outside of a group, a host path does not keep its service from following a volume that was restored elsewhere.
             let service = user
                 .split('.')
                 .next()
                 .and_then(|name| self.world.state.service_named(name));
-            let is_untied = name.contains(['/', '.'])
-                && service.is_some_and(|service| !service.spec.labels.contains_key(COMPOSE));
+            let is_untied = name.starts_with('/')
+                && service.is_some_and(|service| !service.spec.labels.contains_key(VOLUME_GROUP));
             if is_untied && self.seen.contains("restored") {
                 self.acknowledged.remove(&name);
             }
@@ -290,6 +315,7 @@ impl Model {
         self.world.settle();
         self.append();
         self.check_kept();
+        self.check_protected();
         for service in self.world.state.services().iter() {
             if service.spec.mode.kind() == (ModeKind::Replicated { replicas: 1 }) {
                 let found = explain(&self.world.state, service);

@@ -1,0 +1,81 @@
+//! Data that its node no longer finds, and the ways to continue.
+
+use crate::volumes::{self, Affinity, VolumeName, records};
+use shoal_api_types::Timestamp;
+use shoal_api_types::event::STACK;
+use shoal_api_types::labels::VOLUME_AFFINITY;
+use shoal_raft_objects::{NodeId, Task, Volume};
+use shoal_raft_store::State;
+
+pub struct Missing {
+    /// The name of the node that had the data.
+    pub node: String,
+    /// Names the data, and all ways to continue.
+    pub message: String,
+    /// The command that continues from the newest other copy.
+    pub command: Option<String>,
+}
+
+/// Whether the task must not start on an empty volume in the place of its node's current copy.
+pub(crate) fn is_required(state: &State, task: &Task) -> bool {
+    match volumes::affinity(state, task) {
+        _ if task.slot == 0 => false,
+        Affinity::Strict => true,
+        Affinity::Sticky => task.service.labels.contains_key(STACK),
+        Affinity::None => false,
+    }
+}
+
+/// The missing data that keeps the task from starting on `node`, or without one, on the node of its data.
+pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Missing> {
+    let names = is_required(state, task).then(|| volumes::names(state, task))?;
+    let copy = names.iter().find_map(|name| {
+        let nodes = node.map_or_else(|| volumes::holders(state, task, name), |node| vec![node.clone()]);
+        nodes.iter().find_map(|node| records::get(state, &name.at(state, node), node).filter(|copy| copy.missing))
+    })?;
+    let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
+    // The daemon reads its volumes when it starts.
+    let restart = if name.starts_with('/') { "" } else { " and restart the daemon there" };
+    let mut message = format!("volume {name} is missing on {node}: mount its disk{restart}, ");
+    let newest = newest_copy(state, copy);
+    if let Some((time, command)) = &newest {
+        let time = Timestamp::from_unix(time.seconds, 0);
+        message += &format!("continue from the newest copy, of {time}, with `{command}`, ");
+    }
+    message += &format!("or start without the data after `shoal volume release {node}/{name}`");
+    Some(Missing {
+        node: node.to_owned(),
+        message,
+        command: newest.map(|(_, command)| command),
+    })
+}
+
+/// Its time, and the command that makes it the live data.
+fn newest_copy(state: &State, copy: &Volume) -> Option<(Timestamp, String)> {
+    let standby = crate::standby::of_volume(state, &copy.name, &copy.node).and_then(|record| {
+        let point = record.copy.iter().chain(&record.former).find_map(|copy| copy.point.as_ref())?;
+        let time = Timestamp::from_unix_nanos(point.taken_at.0.into());
+        Some((time, format!("shoal service promote {}", record.name)))
+    });
+    let backups = state.backup_sources().iter().filter_map(|record| {
+        let (source, subject) = (&record.source, &record.source.subject);
+        let has_volume = !subject.dump && subject.node_id == copy.node.as_str() && source.identities.contains_key(&copy.name);
+        let last = source.last.as_ref().filter(|_| has_volume)?;
+        Some((last.time, format!("shoal backup restore {}", record.name)))
+    });
+    backups.chain(standby).max_by_key(|(time, _)| time.unix_nanos())
+}
+
+/// For a task that only anonymous volumes tie to a lost node. They may have got files after the node's last report, so it waits.
+pub(crate) fn advice_for_anonymous(state: &State, task: &Task) -> Option<String> {
+    let names = volumes::names(state, task);
+    let command = |name: &VolumeName| name.generated.then(|| format!("`shoal volume release {}`", name.shown(None)));
+    let commands: Vec<String> = names.iter().map(command).collect::<Option<_>>()?;
+    (!commands.is_empty()).then(|| {
+        format!(
+            "it has only anonymous volumes: if they hold nothing of value, start it on another node with {}, and label the \
+             service {VOLUME_AFFINITY}=none so that it fails over in future",
+            commands.join(" and ")
+        )
+    })
+}

@@ -1,0 +1,63 @@
+//! The labels that a change leaves a service with.
+
+use super::protection::{self, DECLARED};
+use shoal_api_types::event::STACK;
+use shoal_raft_objects::ServiceSpec;
+use shoal_raft_store::State;
+
+const AUTO: &str = "volumes.standby=1m volumes.failover=auto node-loss.lease=9s";
+
+/// `labels` lack the prefix `shoal.`.
+fn spec(labels: &str) -> ServiceSpec {
+    let pairs = labels.split_whitespace().filter_map(|pair| pair.split_once('='));
+    let labels = pairs.map(|(key, value)| (format!("shoal.{key}"), value.to_owned()));
+    ServiceSpec {
+        labels: labels.chain([(STACK.into(), "app".into())]).collect(),
+        ..ServiceSpec::default()
+    }
+}
+
+fn update(old: &ServiceSpec, mut new: ServiceSpec) -> Result<ServiceSpec, String> {
+    protection::apply(&State::default(), Some(old), &mut new, false).map(|_| new)
+}
+
+#[test]
+fn a_stack_keeps_each_label_that_is_not_turned_off() {
+    for (old, given, stored) in [
+        ("backup=a backup.keep=all", "backup=b", "backup=b backup.keep=all"),
+        ("backup=a backup.keep=all volumes.max-freeze=9s", "backup=off backup.dump=x", ""),
+        (AUTO, "", AUTO),
+        (AUTO, "volumes.standby=off", ""),
+        (AUTO, "volumes.failover=manual", "volumes.standby=1m volumes.failover=manual"),
+        ("node-loss=at-most-once node-loss.lease=9s", "", ""),
+    ] {
+        assert_eq!(update(&spec(old), spec(given)), Ok(spec(stored)), "{old}, then {given}");
+    }
+    let refusal = update(&spec("backup=a"), spec("volumes.affinity=none")).expect_err("a conflict");
+    assert!(refusal.contains("shoal.backup=off"), "{refusal}");
+    let mut single = spec("backup=a");
+    single.labels.remove(STACK);
+    assert_eq!(update(&single, spec("")), Ok(spec("")));
+}
+
+#[test]
+fn a_file_ends_only_what_it_had() {
+    let deploy = |old: &ServiceSpec, labels: &str| {
+        let mut new = spec(&format!("compose=true {labels}"));
+        protection::deploy(Some(old), &mut new).and_then(|_| update(old, new)).expect("no conflict")
+    };
+    let both = deploy(&spec("volumes.standby=1m"), "backup=a");
+    assert_eq!(both.labels[DECLARED], "shoal.backup");
+    assert_eq!(deploy(&both, ""), spec("compose=true volumes.standby=1m"));
+    assert_eq!(update(&both, spec("")), Ok(spec("backup=a volumes.standby=1m")));
+    let mut by_docker = both.clone();
+    by_docker.labels.remove("shoal.backup");
+    assert_eq!(update(&both, by_docker), Ok(both));
+}
+
+#[test]
+fn a_rollback_restores_nothing_that_contradicts_the_policy() {
+    let mut previous = spec("volumes.affinity=none node-loss=wait");
+    assert!(protection::roll_back(&spec(AUTO), &mut previous).is_some());
+    assert_eq!(previous, spec(AUTO));
+}
