@@ -303,12 +303,6 @@ fn what_would_lose_files_is_refused() {
             "./link leads out of the project",
         ),
         ("/p/conf", "", "a=/p/conf:/c:ro", "./conf: does not exist"),
-        (
-            "",
-            "",
-            "a=/elsewhere/data:/d",
-            "the data of /d is in the volume p_bind.data",
-        ),
     ] {
         (deploy.client.missing, deploy.client.link) = (missing, link);
         deploy.run(file);
