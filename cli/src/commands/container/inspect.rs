@@ -3,7 +3,6 @@
 use crate::commands::image::args::{platform, with_query};
 use crate::format::Template;
 use crate::format::types::{self, Type};
-use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use crate::stand_in::is_docker;
@@ -127,15 +126,7 @@ pub async fn find(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<(Vec<(T
         Ok(Some(name)) => vec![("platform".to_owned(), platform(name)?)],
         _ => Vec::new(),
     };
-    for mut name in list(m, "names") {
-        if kinds == ["node"] && name == "self" {
-            let info: Json = s.client.get("/info").await?;
-            // Outside a swarm, the request for `self` fails with the reason.
-            let id = info["Swarm"]["NodeID"].text();
-            if !id.is_empty() {
-                name = id.to_owned();
-            }
-        }
+    for name in list(m, "names") {
         let mut missing = None;
         let before = found.len();
         for kind in kinds {

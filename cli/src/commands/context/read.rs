@@ -91,7 +91,13 @@ pub fn inspect(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
         object["Storage"] =
             json!({"MetadataPath": place(store.meta_folder(name)), "TLSPath": place(store.tls_folder(name))});
-        Ok((types::CONTEXT, object))
+        // Docker's `.Metadata` is not the JSON's field of that name.
+        let kind = if crate::stand_in::is_docker() {
+            types::CONTEXT
+        } else {
+            types::Type::Any
+        };
+        Ok((kind, object))
     };
     let report = |result: Result<_>| result.inspect_err(|error| eprintln!("{error}")).ok();
     let found: Vec<_> = match is_docker() {

@@ -92,9 +92,11 @@ pub const INFO: Type = Struct("Info", &[
 
 #[rustfmt::skip]
 pub const CONTEXT: Type = Struct("Context", &[
-    field("Name", Text),
-    field("Metadata", Struct("Metadata", &[field("Description", Text), field("AdditionalFields", Map(&Text, &Any))])),
-    field("Endpoints", Map(&Text, &Struct("Endpoint", &[field("Host", Text), field("SkipTLSVerify", Bool)]))),
+    Field("Metadata", EMBEDDED, Struct("StoredContext", &[
+        field("Name", Text),
+        field("Metadata", Struct("Metadata", &[field("Description", Text), field("AdditionalFields", Map(&Text, &Any))])),
+        field("Endpoints", Map(&Text, &Struct("Endpoint", &[field("Host", Text), field("SkipTLSVerify", Bool)]))),
+    ])),
     field("TLSMaterial", Map(&Text, &List(&Text))),
     field("Storage", Struct("Storage", &[field("MetadataPath", Text), field("TLSPath", Text)])),
 ]);
