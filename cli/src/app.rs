@@ -1,29 +1,15 @@
 //! Global options, and the way from a command line to a command.
 
-use crate::exit::error_message;
+use crate::exit::{Exit, error_message};
 use crate::failover::{self, Scope};
 use crate::leaf::{Leaf, Session};
 use crate::parse::{one, switch, text};
+use crate::stand_in::is_docker;
 use crate::{commands, compat, help, settings};
 use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use shoal_api_client::{Client, Context, Error, Target, TlsFiles, context_in_use, resolve};
 use std::path::PathBuf;
-
-/// What only Docker's own command line does. It talks to the same daemon.
-const DOCKER_ONLY: [&str; 4] = ["builder", "buildx", "compose", "manifest"];
-
-/// Ends the program as clap would, but does not take Docker's words for misspelled ones of ours.
-pub fn wrong_words(error: &clap::Error) -> ! {
-    use clap::error::{ContextKind, ContextValue};
-    if let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidSubcommand)
-        && DOCKER_ONLY.contains(&word.as_str())
-    {
-        eprintln!("shoal has no command '{word}': use the docker CLI for this, it talks to the same daemon");
-        std::process::exit(error.exit_code());
-    }
-    error.exit()
-}
 
 pub fn command() -> Command {
     let mut root = Command::new("shoal")
@@ -136,10 +122,13 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         .iter()
         .find(|l| l.path == path || l.also.iter().any(|a| **a == path))
         .ok_or_else(|| anyhow!("shoal: {:?} is not a command", path.join(" ")))?;
+    if is_docker() {
+        commands::flag_values::check(leaf, at).map_err(|error| Exit(125, error_message(&error)))?;
+    }
     compat::check(matches, &[])?;
     compat::check(at, leaf.path)?;
     commands::trust::refuse_content_trust(leaf.path, at)?;
-    if let Some(folder) = matches.get_one::<String>("config") {
+    if let Some(folder) = text(matches, "config") {
         settings::set_folder(folder.into());
     }
     let (host, context) = (text(matches, "host"), text(matches, "context"));
@@ -149,12 +138,13 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         ["swarm", "up" | "probe"] if host.or(context).is_none() => target(matches, Some(Context::DEFAULT))?,
         _ => target(matches, context)?,
     };
-    let mut client = Client::new(target)?.carrying(settings::headers());
+    let mut client = Client::new(target)?.carrying(settings::headers()?);
     let context = context_in_use(host, context, settings::env);
     let version = settings::env("DOCKER_API_VERSION");
     let scope = Scope::of(leaf.path, at);
     match path[..] {
         ["completion" | "man" | "help"] | ["context" | "kubernetes" | "machine" | "rootless", _] => {}
+        ["logout"] | ["stack", "config"] => {}
         // These reach their hosts by themselves.
         ["swarm", "up" | "probe"] => {}
         ["swarm", "upgrade"] if at.contains_id("names") => {}
@@ -167,9 +157,17 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
             }
         }
         _ => {
-            if !failover::connect(&mut client, &context, scope).await? && version.is_none() {
-                client.negotiate().await?;
+            let connected: Result<()> = async {
+                if !failover::connect(&mut client, &context, scope).await? && version.is_none() {
+                    client.negotiate().await?;
+                }
+                Ok(())
             }
+            .await;
+            connected.map_err(|error| match leaf.path {
+                ["container", "run"] if is_docker() => Exit(125, error_message(&error)).into(),
+                _ => error,
+            })?;
         }
     }
     if let Some(version) = version {
@@ -180,15 +178,18 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         context,
         root_command: command,
     };
-    (leaf.run)(&session, at).await.inspect_err(|error| {
-        if let Some(loss) = session
-            .client
-            .take_loss()
-            .filter(|loss| !error_message(error).contains(loss))
-        {
-            eprintln!("{loss}");
-        }
-    })
+    let earlier = compat::flags_after_image(&session, leaf, matches).await?;
+    (leaf.run)(&session, earlier.as_ref().unwrap_or(at))
+        .await
+        .inspect_err(|error| {
+            if let Some(loss) = session
+                .client
+                .take_loss()
+                .filter(|loss| !error_message(error).contains(loss))
+            {
+                eprintln!("{loss}");
+            }
+        })
 }
 
 fn target(matches: &ArgMatches, context: Option<&str>) -> Result<Target> {
@@ -198,7 +199,7 @@ fn target(matches: &ArgMatches, context: Option<&str>) -> Result<Target> {
     let tls =
         (verify || matches.get_flag("tls") || env("DOCKER_TLS").is_some_and(|v| !v.is_empty())).then(|| {
             let dir = env("DOCKER_CERT_PATH")
-                .filter(|d| !d.is_empty())
+                .or_else(|| env("DOCKER_CONFIG").filter(|_| is_docker()))
                 .map(PathBuf::from)
                 .unwrap_or_else(|| shoal_cli_platform::home().unwrap_or_default().join(".docker"));
             let found = TlsFiles::in_dir(&dir, verify);
@@ -209,6 +210,19 @@ fn target(matches: &ArgMatches, context: Option<&str>) -> Result<Target> {
                 verify,
             }
         });
-    let host = matches.get_one::<String>("host").map(String::as_str);
-    Ok(resolve(host, context, tls, env)?)
+    let with_scheme = |host: &str| match host.contains(':') && !host.contains('/') {
+        true => format!("tcp://{host}"),
+        false => host.to_owned(),
+    };
+    let host = text(matches, "host").map(with_scheme);
+    let env = |name: &str| {
+        env(name).map(|value| {
+            if name == "DOCKER_HOST" {
+                with_scheme(&value)
+            } else {
+                value
+            }
+        })
+    };
+    Ok(resolve(host.as_deref(), context, tls, env)?)
 }

@@ -1,7 +1,11 @@
 //! Flags that scripts for `docker` or for an earlier `shoal` pass, and that do nothing here. The help does not list them.
 //! Also the flags that earlier releases read after the image.
 
+use crate::commands::flag_values;
+use crate::exit::error_message;
+use crate::leaf::{Leaf, Session};
 use crate::parse::{given, list, many, on, spelled, switch, warn_ignored};
+use crate::stand_in::is_docker;
 use anyhow::{Result, bail};
 use clap::{Arg, ArgMatches, Command};
 
@@ -98,8 +102,30 @@ fn is_newer(noun: &str, flag: &str) -> bool {
 }
 
 /// Earlier releases took their own flags also between the image and the command, as in `service create IMAGE --name web`.
-/// Parses such a command line again in their way. None for any other.
-pub fn flags_after_image(root: fn() -> Command, matches: &ArgMatches) -> Option<ArgMatches> {
+/// Returns the command's arguments in that reading, or None if the words after the image belong to the container.
+pub async fn flags_after_image(s: &Session, leaf: &Leaf, matches: &ArgMatches) -> Result<Option<ArgMatches>> {
+    if is_docker() || !matches!(leaf.path, ["container", "run" | "create"] | ["service", "create"]) {
+        return Ok(None);
+    }
+    let Some((flag, earlier)) = parse_as_earlier(s.root_command, matches) else {
+        return Ok(None);
+    };
+    if let Err(error) = flag_values::check_with_daemon(s, leaf, &earlier).await {
+        eprintln!(
+            "note: the words after the image go to the container, since shoal cannot use them ({})",
+            error_message(&error)
+        );
+        return Ok(None);
+    }
+    eprintln!(
+        "WARNING: {flag} follows the image and is read as a flag of shoal: put it before the image, or after `--` for the container"
+    );
+    check(&earlier, leaf.path)?;
+    Ok(Some(earlier))
+}
+
+/// Also returns the first flag after the image.
+fn parse_as_earlier(root: fn() -> Command, matches: &ArgMatches) -> Option<(&str, ArgMatches)> {
     fn leaf(matches: &ArgMatches) -> &ArgMatches {
         matches.subcommand().map_or(matches, |(_, inner)| leaf(inner))
     }
@@ -118,6 +144,7 @@ pub fn flags_after_image(root: fn() -> Command, matches: &ArgMatches) -> Option<
     let flag = words.next()?.split('=').next()?;
     if !flag.starts_with('-')
         || flag == "--"
+        || given(leaf(matches), "entrypoint")
         || is_newer(matches.subcommand_name()?, flag.trim_start_matches('-'))
     {
         return None;
@@ -126,8 +153,5 @@ pub fn flags_after_image(root: fn() -> Command, matches: &ArgMatches) -> Option<
     if list(leaf(&earlier), "command").len() > words.len() {
         return None;
     }
-    eprintln!(
-        "WARNING: {flag} follows the image and is read as a flag of shoal: put it before the image, or after `--` for the container"
-    );
-    Some(earlier)
+    Some((flag, leaf(&earlier).clone()))
 }

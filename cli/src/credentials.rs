@@ -2,6 +2,7 @@
 
 use crate::json::JsonExt;
 use crate::settings::{read, write};
+use crate::stand_in::is_docker;
 use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
@@ -76,8 +77,15 @@ fn all_logins() -> Map<String, Json> {
     let listed = ["auths", "credHelpers"]
         .into_iter()
         .filter_map(|member| config[member].as_object());
-    let registries = listed.flat_map(Map::keys).map(|address| key(address));
-    let logins = registries.filter_map(|registry| login(&registry).map(|login| (registry, login)));
+    let stored = helper(&config, "")
+        .and_then(|helper| serde_json::from_str::<Map<String, Json>>(&ask(&helper, "list", "").ok()?).ok());
+    let variable = from_variable();
+    let listed = listed.chain(stored.as_ref()).chain(variable["auths"].as_object());
+    let registries: std::collections::BTreeSet<String> =
+        listed.flat_map(Map::keys).map(|address| key(address)).collect();
+    let logins = registries
+        .into_iter()
+        .filter_map(|registry| login(&registry).map(|login| (registry, login)));
     logins.collect()
 }
 
@@ -96,8 +104,22 @@ fn encoded(name: &'static str, value: &Json) -> HeaderMap {
     headers
 }
 
+/// The logins of `DOCKER_AUTH_CONFIG`, which CI systems set. They take precedence.
+fn from_variable() -> Json {
+    let text = crate::settings::env("DOCKER_AUTH_CONFIG").filter(|_| is_docker());
+    text.map_or(Json::Null, |text| {
+        serde_json::from_str(&text).unwrap_or_else(|_| {
+            eprintln!("WARNING: DOCKER_AUTH_CONFIG is ignored: it is not valid JSON");
+            Json::Null
+        })
+    })
+}
+
 /// What the file, or the helper that it names, knows of a registry.
 pub fn find(registry: &str) -> Option<Credentials> {
+    if let Some(found) = entry(&from_variable(), registry) {
+        return credentials(found);
+    }
     let config = read().ok()?;
     if let Some(helper) = helper(&config, registry) {
         return from_helper(&helper, registry);
@@ -125,6 +147,7 @@ fn credentials(entry: &Json) -> Option<Credentials> {
 }
 
 pub fn store(registry: &str, credentials: &Credentials) -> Result<()> {
+    let mut entry = Map::new();
     let mut config = read()?;
     if let Some(helper) = helper(&config, registry) {
         let secret = json!({
@@ -132,18 +155,19 @@ pub fn store(registry: &str, credentials: &Credentials) -> Result<()> {
             "Username": if credentials.identity.is_empty() { &credentials.username } else { "<token>" },
             "Secret": if credentials.identity.is_empty() { &credentials.password } else { &credentials.identity },
         });
-        return ask(&helper, "store", &secret.to_string()).map(drop);
-    }
-    let mut entry = Map::new();
-    let password = if credentials.identity.is_empty() {
-        &credentials.password
+        // The entry stays empty, and replaces any password in the file.
+        ask(&helper, "store", &secret.to_string())?;
     } else {
-        ""
-    };
-    let pair = format!("{}:{password}", credentials.username);
-    entry.insert("auth".into(), json!(STANDARD.encode(pair)));
-    if !credentials.identity.is_empty() {
-        entry.insert("identitytoken".into(), json!(credentials.identity));
+        let password = if credentials.identity.is_empty() {
+            &credentials.password
+        } else {
+            ""
+        };
+        let pair = format!("{}:{password}", credentials.username);
+        entry.insert("auth".into(), json!(STANDARD.encode(pair)));
+        if !credentials.identity.is_empty() {
+            entry.insert("identitytoken".into(), json!(credentials.identity));
+        }
     }
     let Some(members) = config.as_object_mut() else {
         bail!("the configuration file is not a JSON object");
@@ -159,9 +183,10 @@ pub fn store(registry: &str, credentials: &Credentials) -> Result<()> {
 /// False if there was nothing to forget.
 pub fn erase(registry: &str) -> Result<bool> {
     let mut config = read()?;
-    if let Some(helper) = helper(&config, registry) {
-        return ask(&helper, "erase", registry).map(|_| true);
-    }
+    let erased = match helper(&config, registry).map(|helper| ask(&helper, "erase", registry)) {
+        Some(Err(error)) if error.to_string().contains("credentials not found") => None,
+        erased => erased.transpose()?,
+    };
     let known = |auths: &mut Map<String, Json>| {
         let before = auths.len();
         auths.retain(|address, _| key(address) != registry);
@@ -169,7 +194,7 @@ pub fn erase(registry: &str) -> Result<bool> {
     };
     match config["auths"].as_object_mut().is_some_and(known) {
         true => write(&config).map(|()| true),
-        false => Ok(false),
+        false => Ok(erased.is_some()),
     }
 }
 

@@ -19,7 +19,7 @@ const TOPICS: [(&str, &str); 6] = [
     ),
     (
         "Images",
-        "image push tag rmi history save load import search login logout trust",
+        "image builder push tag rmi history save load import search login logout trust",
     ),
     (
         "Networks and storage",
@@ -54,6 +54,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("image rm", &["rmi web:old"]),
     ("image save", &["save -o web.tar web:1"]),
     ("image load", &["load -i web.tar"]),
+    ("builder prune", &["builder prune -f --filter until=168h"]),
     ("trust policy set", &["trust policy set --key ci=cosign.pub policy.json"]),
     ("trust verify", &["trust verify registry.example/web:1"]),
     ("trust audit", &["trust audit --policy policy.json --key ci=cosign.pub"]),

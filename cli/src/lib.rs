@@ -7,6 +7,7 @@ mod app;
 mod commands;
 mod compat;
 mod credentials;
+mod csv;
 mod exit;
 mod failover;
 mod format;
@@ -16,8 +17,11 @@ mod leaf;
 #[cfg(target_os = "linux")]
 mod login;
 mod parse;
+mod plugins;
 mod settings;
+mod stand_in;
 mod terminal;
+mod usage;
 
 pub use app::command;
 use std::process::ExitCode;
@@ -25,11 +29,7 @@ use std::process::ExitCode;
 /// Runs the command line of this process. `--version` prints `version`.
 pub fn run(version: &'static str) -> ExitCode {
     quiet_on_closed_pipes();
-    let matches = app::command()
-        .version(version)
-        .try_get_matches()
-        .unwrap_or_else(|e| app::wrong_words(&e));
-    let matches = compat::flags_after_image(app::command, &matches).unwrap_or(matches);
+    let matches = app::command().version(version).try_get_matches();
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(e) => {
@@ -37,7 +37,11 @@ pub fn run(version: &'static str) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let code = match runtime.block_on(app::run(&matches)) {
+    let result = match &matches {
+        Ok(matches) => runtime.block_on(app::run(matches)),
+        Err(error) => usage::handle(app::command, error),
+    };
+    let code = match result {
         Ok(code) => code,
         Err(e) if exit::is_closed_output(&e) => BY_SIGPIPE,
         Err(e) => {

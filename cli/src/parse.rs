@@ -2,6 +2,7 @@
 
 use crate::json::JsonExt;
 use crate::leaf::Session;
+use crate::stand_in::is_docker;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use http::Method;
@@ -72,8 +73,13 @@ pub fn spelled(flag: &'static str) -> (&'static str, Option<char>) {
         .map_or((flag, None), |(long, short)| (long, short.chars().next()))
 }
 
+/// Flags whose empty value, as from an unset variable, means the default in Docker's CLI.
+const DEFAULT_IF_EMPTY: &str = "cidfile config config-from context detach-keys driver file format from host iidfile input log-driver mac-address output platform port pull signal template-driver type";
+
 pub fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
-    matches.get_one::<String>(name).map(String::as_str)
+    let value = matches.get_one::<String>(name)?;
+    let is_unset = value.is_empty() && is_docker() && DEFAULT_IF_EMPTY.split(' ').any(|flag| flag == name);
+    (!is_unset).then_some(value.as_str())
 }
 
 pub fn list(matches: &ArgMatches, name: &str) -> Vec<String> {
@@ -86,6 +92,25 @@ pub fn list(matches: &ArgMatches, name: &str) -> Vec<String> {
 
 pub fn required<'a>(matches: &'a ArgMatches, name: &str) -> Result<&'a str> {
     text(matches, name).ok_or_else(|| anyhow!("{name} is required"))
+}
+
+/// An object's name as a part of a URL's path. `inspect` prints a container's name with a leading `/`.
+pub fn segment(name: &str) -> shoal_api_client::Result<String> {
+    let name = name.trim().trim_matches('/');
+    if name.is_empty() {
+        let message = "invalid name or ID: value is empty";
+        return Err(shoal_api_client::Error::Target(message.into()));
+    }
+    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._/:@".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    };
+    Ok(name.bytes().map(escape).collect())
+}
+
+/// The [`segment`] of a positional argument.
+pub fn object(matches: &ArgMatches, name: &str) -> Result<String> {
+    Ok(segment(required(matches, name)?)?)
 }
 
 pub fn number<T: std::str::FromStr>(matches: &ArgMatches, name: &str) -> Result<Option<T>>
@@ -121,14 +146,35 @@ pub fn image_and_command(command: Command) -> Command {
     )
 }
 
-/// The words after the image, without a leading `--`.
+/// `CONTAINER WORD...`. Under the name `docker`, no word after the container is a flag of ours.
+pub fn container_and_words(command: Command, words: Arg) -> Command {
+    if !is_docker() {
+        return name(command, "CONTAINER").arg(words.id("words"));
+    }
+    let least = 1 + usize::from(words.is_required_set());
+    command.arg(
+        positional("name", "CONTAINER")
+            .value_names(["CONTAINER", "ARG"])
+            .num_args(least..)
+            .trailing_var_arg(true),
+    )
+}
+
+pub fn words_after_container(matches: &ArgMatches) -> Vec<String> {
+    match is_docker() {
+        true => list(matches, "name").into_iter().skip(1).collect(),
+        false => list(matches, "words"),
+    }
+}
+
+/// The words after the image. `shoal` drops a leading `--`.
 pub fn container_command(matches: &ArgMatches) -> Vec<String> {
     // Set by `compat::flags_after_image`.
     if let Ok(Some(words)) = matches.try_get_many::<String>("command") {
         return words.cloned().collect();
     }
     let mut words = list(matches, "image").into_iter().skip(1).peekable();
-    words.next_if(|word| word == "--");
+    words.next_if(|word| word == "--" && !is_docker());
     words.collect()
 }
 
@@ -170,6 +216,16 @@ pub fn environment(items: &[String]) -> Vec<String> {
         .collect()
 }
 
+/// The values of `--env`. Docker's CLI sends the name of an unset variable, which removes the image's value.
+pub fn env_flags(matches: &ArgMatches) -> Vec<String> {
+    let resolve = |item: String| {
+        environment(std::slice::from_ref(&item))
+            .pop()
+            .or(is_docker().then_some(item))
+    };
+    list(matches, "env").into_iter().filter_map(resolve).collect()
+}
+
 /// `--filter k=v` → the API's JSON of lists.
 pub fn filters(matches: &ArgMatches) -> Result<String> {
     filters_of(&list(matches, "filter"))
@@ -182,7 +238,7 @@ pub fn filtered(path: &str, items: &[String]) -> Result<String> {
 
 pub fn filters_of(items: &[String]) -> Result<String> {
     let mut map: Map<String, Json> = Map::new();
-    for item in items {
+    for item in items.iter().filter(|item| !(item.is_empty() && is_docker())) {
         let (key, value) = item
             .split_once('=')
             .ok_or_else(|| anyhow!("invalid argument {item:?} for \"-f, --filter\" flag: bad format of filter (expected name=value)"))?;
@@ -219,6 +275,13 @@ pub fn port(spec: &str) -> Result<(String, String, String)> {
     let container = parts.next().filter(|p| !p.is_empty()).ok_or_else(bad)?;
     let host = parts.next().unwrap_or_default();
     let ip = parts.next().unwrap_or_default().trim_matches(['[', ']']);
+    let protocol = if protocol.is_empty() { "tcp" } else { protocol };
+    let is_known = ["tcp", "udp", "sctp"]
+        .iter()
+        .any(|known| known.eq_ignore_ascii_case(protocol));
+    if !is_known || !(ip.is_empty() || ip.parse::<std::net::IpAddr>().is_ok()) {
+        return Err(bad());
+    }
     for number in [container, host] {
         if !number.is_empty() && number.split('-').any(|n| n.parse::<u16>().is_err()) {
             bail!("invalid containerPort: {number}");
@@ -249,7 +312,11 @@ pub async fn each_path(
     method: Method,
     path: impl Fn(&str) -> String,
 ) -> Result<u8> {
-    let request = async |name: &str| s.client.plain(method.clone(), &path(name), Body::Empty).await;
+    let request = async |name: &str| {
+        s.client
+            .plain(method.clone(), &path(&segment(name)?), Body::Empty)
+            .await
+    };
     each(&list(m, "names"), request).await
 }
 
@@ -274,11 +341,18 @@ where
 
 /// Deletes each of `NAME...`. With `--force`, one that does not exist counts as deleted.
 pub async fn delete_each(s: &Session, m: &ArgMatches, path: impl Fn(&str) -> String) -> Result<u8> {
-    let delete = async |name: &str| match s.client.delete(&path(name)).await {
-        Err(e) if on(m, "force") && e.status() == Some(404) => Ok(()),
-        other => other,
-    };
-    each(&list(m, "names"), delete).await
+    let mut code = 0;
+    for name in list(m, "names") {
+        match async { s.client.delete(&path(&segment(&name)?)).await }.await {
+            Err(error) if !on(m, "force") || error.status() != Some(404) => {
+                eprintln!("{error}");
+                code = 1;
+            }
+            Err(_) if is_docker() => {}
+            _ => println!("{name}"),
+        }
+    }
+    Ok(code)
 }
 
 pub fn each_of(m: &ArgMatches, flag: &str, read: fn(&str) -> Result<Json>) -> Result<Json> {

@@ -1,11 +1,14 @@
 //! Docker's `config.json` and environment, as far as every command minds them: written so that the stock CLI finds the file
 //! as it left it.
 
+use crate::csv::csv;
 use crate::json::JsonExt;
-use anyhow::Result;
+use crate::stand_in::is_docker;
+use anyhow::{Context, Result};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value as Json;
-use shoal_api_client::{Contexts, config_file};
+use shoal_api_client::{Contexts, Error, config_file};
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
@@ -20,8 +23,14 @@ pub fn set_folder(folder: PathBuf) {
 pub fn env(name: &str) -> Option<String> {
     let folder = FOLDER.get().filter(|_| name == "DOCKER_CONFIG");
     let own = folder.map(|folder| folder.to_string_lossy().into_owned());
-    own.or_else(|| std::env::var(name).ok())
-        .filter(|value| !value.is_empty())
+    let value = own
+        .or_else(|| std::env::var(name).ok())
+        .filter(|value| !value.is_empty());
+    match value {
+        // A systemd service may have none, and still uses its user's logins.
+        None if name == "HOME" && is_docker() => Some(std::env::home_dir()?.to_string_lossy().into_owned()),
+        value => value,
+    }
 }
 
 /// The platform of images where a command does not say one.
@@ -31,9 +40,48 @@ pub fn platform(said: Option<&str>) -> String {
         .unwrap_or_default()
 }
 
-/// What the file has every request carry.
-pub fn headers() -> HeaderMap {
-    read().map(|config| headers_of(&config)).unwrap_or_default()
+/// The keys of `--detach-keys`, or else those of the file. Empty for the daemon's default.
+pub fn detach_keys(given: Option<&str>) -> String {
+    given.map_or_else(
+        || read().unwrap_or_default()["detachKeys"].text().to_owned(),
+        str::to_owned,
+    )
+}
+
+/// Adds the file's `pruneFilters`, except for a label of which `given` has the opposite.
+pub fn prune_filters(given: &[String]) -> Result<Vec<String>> {
+    let config = match config_file::folder(env).and_then(|folder| config_file::read(&folder)) {
+        Err(Error::File { path, source, .. })
+            if matches!(source.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) =>
+        {
+            anyhow::bail!(
+                "nothing was deleted, because {} is damaged and may have pruneFilters: {source}",
+                path.display()
+            )
+        }
+        config => config.unwrap_or_default(),
+    };
+    let applies = |filter: &&str| match filter.split_once('=') {
+        Some(("label", label)) => !given.contains(&format!("label!={label}")),
+        Some(("label!", label)) => !given.contains(&format!("label={label}")),
+        other => other.is_some(),
+    };
+    let stored = config["pruneFilters"].texts().filter(applies).map(str::to_owned);
+    Ok(given.iter().cloned().chain(stored).collect())
+}
+
+/// The headers of every request: those of `DOCKER_CUSTOM_HEADERS`, or else of the file.
+pub fn headers() -> Result<HeaderMap> {
+    let mut config = read().unwrap_or_default();
+    if let Some(record) = env("DOCKER_CUSTOM_HEADERS") {
+        config = Json::Null;
+        let invalid = "invalid DOCKER_CUSTOM_HEADERS: use NAME=VALUE,NAME=VALUE";
+        for field in csv(&record).ok().context(invalid)? {
+            let (name, value) = field.split_once('=').context(invalid)?;
+            config["HttpHeaders"][name.trim()] = value.into();
+        }
+    }
+    Ok(headers_of(&config))
 }
 
 fn headers_of(config: &Json) -> HeaderMap {

@@ -5,6 +5,7 @@ use crate::credentials::{self, Credentials};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use crate::terminal::hidden_line;
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgMatches};
@@ -43,7 +44,7 @@ pub fn leaves() -> Vec<Leaf> {
             run: |_, m| {
                 Box::pin(async move {
                     let registry = credentials::key(text(m, "server").unwrap_or_default());
-                    match credentials::erase(&registry)? {
+                    match credentials::erase(&registry)? || is_docker() {
                         true => println!("Removing login credentials for {registry}"),
                         false => println!("Not logged in to {registry}"),
                     }

@@ -2,7 +2,7 @@
 
 use crate::exit::Exit;
 use anyhow::Result;
-use futures_util::StreamExt;
+use futures_util::{Stream, StreamExt};
 use http::{HeaderMap, Method};
 use serde_json::Value as Json;
 use shoal_api_client::{Body, Client};
@@ -16,10 +16,17 @@ pub async fn follow(client: &Client, path: &str, body: Body, headers: HeaderMap,
 
 /// Shows a progress stream to its end. An error inside it is the command's failure.
 pub async fn show(
-    mut lines: impl futures_util::Stream<Item = shoal_api_client::Result<Json>> + Unpin,
+    lines: impl Stream<Item = shoal_api_client::Result<Json>> + Unpin,
     quiet: bool,
 ) -> Result<Option<Json>> {
-    let mut out = std::io::stdout();
+    show_on(std::io::stdout(), lines, quiet).await
+}
+
+pub async fn show_on(
+    mut out: impl Write + IsTerminal,
+    mut lines: impl Stream<Item = shoal_api_client::Result<Json>> + Unpin,
+    quiet: bool,
+) -> Result<Option<Json>> {
     let terminal = out.is_terminal();
     let mut rows: Vec<String> = Vec::new();
     let mut aux = None;

@@ -1,29 +1,14 @@
 //! Parsers for flag values that containers, services and builds share.
 
+pub use crate::csv::csv;
 use crate::format::bytes_of;
+use crate::stand_in::is_docker;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value as Json, json};
 use shoal_api_types::go::parse_bool;
 use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::{Component, PathBuf};
-
-/// Splits one CSV record. A field in double quotes may contain commas.
-pub fn csv(record: &str) -> Result<Vec<String>> {
-    let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
-    let mut chars = record.chars().peekable();
-    while let Some(c) = chars.next() {
-        match c {
-            '"' if quoted && chars.next_if_eq(&'"').is_some() => field.push('"'),
-            '"' if quoted || field.is_empty() => quoted = !quoted,
-            ',' if !quoted => fields.push(std::mem::take(&mut field)),
-            c => field.push(c),
-        }
-    }
-    ensure!(!quoted, "a quote is not closed in {record:?}");
-    fields.push(field);
-    Ok(fields)
-}
 
 /// Splits a command into words as a shell does, without expanding anything.
 pub fn words(command: &str) -> Result<Vec<String>> {
@@ -49,6 +34,14 @@ pub fn words(command: &str) -> Result<Vec<String>> {
     ensure!(quote.is_none(), "a quote is not closed in {command:?}");
     words.extend(word);
     Ok(words)
+}
+
+/// Spells `net_admin` as `CAP_NET_ADMIN`.
+pub fn capability(name: &str) -> String {
+    match name.trim().to_uppercase() {
+        name if name == "ALL" || name == "RESET" || name.starts_with("CAP_") => name,
+        name => format!("CAP_{name}"),
+    }
 }
 
 /// Splits `NAME:ADDRESS` or `NAME=ADDRESS`.
@@ -102,6 +95,10 @@ pub fn mount(spec: &str) -> Result<Json> {
         };
         let (inner_key, inner_value) = value.split_once('=').unwrap_or((value, ""));
         match key.to_lowercase().as_str() {
+            "source" | "src" | "target" | "dst" | "destination" if !field.contains('=') => {
+                bail!("{key} needs a value")
+            }
+            "readonly" | "ro" if value.is_empty() && is_docker() => bail!("{}", invalid()),
             "type" => mount["Type"] = value.to_lowercase().into(),
             "source" | "src" if value.starts_with('.') => mount["Source"] = absolute(value)?.into(),
             "source" | "src" => mount["Source"] = value.into(),
@@ -132,7 +129,7 @@ pub fn mount(spec: &str) -> Result<Json> {
         }
     }
     ensure!(
-        !mount["Target"].is_null(),
+        mount["Target"].as_str().is_some_and(|target| !target.is_empty()),
         "invalid argument {spec:?} for \"--mount\" flag: target is required"
     );
     Ok(mount)

@@ -19,6 +19,7 @@ impl Scope {
     pub fn of(path: &[&str], matches: &ArgMatches) -> Scope {
         let values = |id| matches.try_get_raw(id).ok().flatten().into_iter().flatten();
         let names: Vec<&str> = values("name")
+            .take(1)
             .chain(values("names"))
             .filter_map(|name| name.to_str())
             .collect();

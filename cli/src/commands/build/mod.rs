@@ -5,6 +5,7 @@
 
 mod context;
 mod plan;
+pub mod prune;
 mod raw_progress;
 mod request;
 mod run;
@@ -31,7 +32,7 @@ const IMAGE_ID: &str = "containerimage.config.digest";
 pub fn leaf() -> Leaf {
     Leaf {
         path: &["image", "build"],
-        also: &[&["build"]],
+        also: &[&["build"], &["builder", "build"]],
         about: "Build an image using a Dockerfile",
         args: request::args,
         run: |s, m| Box::pin(build(s, m)),

@@ -19,7 +19,7 @@ pub fn leaves() -> Vec<Leaf> {
             },
             run: |s, m| {
                 Box::pin(async move {
-                    let path = format!("/containers/{}/checkpoints", required(m, "name")?);
+                    let path = format!("/containers/{}/checkpoints", object(m, "name")?);
                     let found: Option<Vec<Json>> = s.client.get(&in_dir(m, &path)).await?;
                     let columns = &[Column("CHECKPOINT NAME", "Name")];
                     Listing::show(m, columns, "Name", found.unwrap_or_default())
@@ -40,7 +40,7 @@ pub fn leaves() -> Vec<Leaf> {
                 Box::pin(async move {
                     let checkpoint = required(m, "checkpoint")?;
                     let body = json!({"CheckpointID": checkpoint, "CheckpointDir": text(m, "checkpoint-dir"), "Exit": !on(m, "leave-running")});
-                    let path = format!("/containers/{}/checkpoints", required(m, "name")?);
+                    let path = format!("/containers/{}/checkpoints", object(m, "name")?);
                     s.client.post_json(&path, &body).await?;
                     println!("{checkpoint}");
                     Ok(0)

@@ -5,6 +5,7 @@ mod attach;
 mod checkpoint;
 pub mod cp;
 mod exec;
+mod id_file;
 pub mod inspect;
 pub mod logs;
 pub mod ls;

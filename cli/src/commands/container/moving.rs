@@ -42,7 +42,7 @@ pub fn leaf() -> Leaf {
 
 async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let path = query(
-        &format!("/containers/{}/move", required(m, "name")?),
+        &format!("/containers/{}/move", object(m, "name")?),
         &[
             ("node", required(m, "node")?),
             ("keep", flag(m, "keep")),

@@ -3,6 +3,7 @@
 use crate::json::JsonExt;
 use crate::leaf::Leaf;
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::bail;
 use clap::Arg;
 use serde_json::Value as Json;
@@ -15,9 +16,10 @@ pub fn leaf() -> Leaf {
         args: |c| name(c, "CONTAINER").arg(Arg::new("port").value_name("PRIVATE_PORT[/PROTO]")),
         run: |s, m| {
             Box::pin(async move {
-                let id = required(m, "name")?;
+                let id = object(m, "name")?;
                 let info: Json = s.client.get(&format!("/containers/{id}/json")).await?;
                 let wanted = text(m, "port").map(|p| {
+                    let p = p.trim_end_matches('/');
                     if p.contains('/') {
                         p.to_owned()
                     } else {
@@ -47,6 +49,10 @@ pub fn leaf() -> Leaf {
                     bail!("no public port '{wanted}' published for {id}");
                 }
                 lines.sort();
+                if is_docker() {
+                    lines
+                        .sort_by_key(|line| line.split('/').next().and_then(|port| port.parse::<u16>().ok()));
+                }
                 lines.iter().for_each(|l| println!("{l}"));
                 Ok(0)
             })

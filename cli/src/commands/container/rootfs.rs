@@ -26,7 +26,7 @@ fn export() -> Leaf {
         },
         run: |s, m| {
             Box::pin(async move {
-                let path = format!("/containers/{}/export", required(m, "container")?);
+                let path = format!("/containers/{}/export", object(m, "container")?);
                 download(s, &path, text(m, "output"), Access::Default).await
             })
         },
@@ -41,7 +41,7 @@ fn diff() -> Leaf {
         args: |c| c.arg(positional("container", "CONTAINER")),
         run: |s, m| {
             Box::pin(async move {
-                let path = format!("/containers/{}/changes", required(m, "container")?);
+                let path = format!("/containers/{}/changes", object(m, "container")?);
                 let changes: Option<Vec<FilesystemChange>> = s.client.get(&path).await?;
                 for change in changes.unwrap_or_default() {
                     let kind = match change.kind {

@@ -69,11 +69,12 @@ async fn timed(s: &crate::leaf::Session, m: &clap::ArgMatches, verb: &str) -> an
     let ids = list(m, "names");
     // All at once: each may take its whole grace period.
     let calls = ids.iter().map(|id| async move {
-        let path = query(&format!("/containers/{id}/{verb}"), &pairs);
-        (id, s.client.post(&path).await)
+        s.client
+            .post(&query(&format!("/containers/{}/{verb}", segment(id)?), &pairs))
+            .await
     });
     let mut code = 0;
-    for (id, result) in futures_util::future::join_all(calls).await {
+    for (id, result) in ids.iter().zip(futures_util::future::join_all(calls).await) {
         match result {
             Ok(()) => println!("{id}"),
             Err(e) => {
@@ -107,14 +108,26 @@ fn wait() -> Leaf {
         args: |c| names(c, "CONTAINER"),
         run: |s, m| {
             Box::pin(async move {
+                let mut code = 0;
                 for id in list(m, "names") {
-                    let end: Json = s
-                        .client
-                        .json(Method::POST, &format!("/containers/{id}/wait"), Body::Empty)
-                        .await?;
-                    println!("{}", end["StatusCode"]);
+                    let end = async {
+                        s.client
+                            .json::<Json>(
+                                Method::POST,
+                                &format!("/containers/{}/wait", segment(&id)?),
+                                Body::Empty,
+                            )
+                            .await
+                    };
+                    match end.await {
+                        Ok(end) => println!("{}", end["StatusCode"]),
+                        Err(error) => {
+                            eprintln!("{error}");
+                            code = 1;
+                        }
+                    }
                 }
-                Ok(0)
+                Ok(code)
             })
         },
     }
@@ -158,9 +171,9 @@ fn rename() -> Leaf {
         args: |c| name(c, "CONTAINER").arg(positional("new", "NEW_NAME")),
         run: |s, m| {
             Box::pin(async move {
-                let path = format!("/containers/{}/rename", required(m, "name")?);
+                let path = format!("/containers/{}/rename", object(m, "name")?);
                 s.client
-                    .post(&query(&path, &[("name", required(m, "new")?)]))
+                    .post(&query(&path, &[("name", required(m, "new")?.trim())]))
                     .await?;
                 Ok(0)
             })

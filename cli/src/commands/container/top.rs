@@ -14,7 +14,8 @@ pub fn leaf() -> Leaf {
         also: &[&["top"]],
         about: "List a container's processes",
         args: |c| {
-            name(c, "CONTAINER").arg(
+            container_and_words(
+                c,
                 Arg::new("options")
                     .value_name("ps OPTIONS")
                     .num_args(0..)
@@ -23,10 +24,10 @@ pub fn leaf() -> Leaf {
         },
         run: |s, m| {
             Box::pin(async move {
-                let path = format!("/containers/{}/top", required(m, "name")?);
+                let path = format!("/containers/{}/top", object(m, "name")?);
                 let top: Json = s
                     .client
-                    .get(&query(&path, &[("ps_args", &list(m, "options").join(" "))]))
+                    .get(&query(&path, &[("ps_args", &words_after_container(m).join(" "))]))
                     .await?;
                 let row = |r: &Json| -> String {
                     let cells = r.items();

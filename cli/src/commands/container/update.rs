@@ -42,7 +42,7 @@ pub fn leaf() -> Leaf {
                 }
                 let body = &body;
                 each(&list(m, "names"), |id| async move {
-                    let path = format!("/containers/{id}/update");
+                    let path = format!("/containers/{}/update", segment(id)?);
                     let answer: Json = s.client.submit(&path, body).await?;
                     print_warnings(&answer, "");
                     Ok(())

@@ -1,10 +1,11 @@
 //! `pull`.
 
-use super::args::{auth, with_tag};
+use super::args::{auth, printed_name, with_tag};
 use crate::commands::progress;
 use crate::leaf::Leaf;
 use crate::parse::*;
 use crate::settings;
+use crate::stand_in::is_docker;
 use shoal_api_client::{Body, query};
 
 pub fn leaf() -> Leaf {
@@ -25,11 +26,12 @@ pub fn leaf() -> Leaf {
         run: |s, m| {
             Box::pin(async move {
                 let image = required(m, "name")?;
+                shoal_node_core_image::Reference::parse(image)?;
                 let mut full = with_tag(image);
                 if on(m, "all-tags") {
                     anyhow::ensure!(full != image, "tag can't be used with --all-tags/-a");
                     full = image.to_owned();
-                } else if full != image {
+                } else if full != image && !(on(m, "quiet") && is_docker()) {
                     println!("Using default tag: latest");
                 }
                 let path = query(
@@ -40,7 +42,7 @@ pub fn leaf() -> Leaf {
                     ],
                 );
                 progress::follow(&s.client, &path, Body::Empty, auth(image), on(m, "quiet")).await?;
-                println!("{full}");
+                println!("{}", printed_name(&full));
                 Ok(0)
             })
         },

@@ -1,9 +1,10 @@
 //! `push`.
 
-use super::args::{auth, platform, with_tag};
+use super::args::{auth, platform, printed_name, with_tag};
 use crate::commands::progress;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::{Result, bail};
 use shoal_api_client::{Body, query};
 
@@ -25,18 +26,19 @@ pub fn leaf() -> Leaf {
         run: |s, m| {
             Box::pin(async move {
                 let image = required(m, "name")?;
+                shoal_node_core_image::Reference::parse(image)?;
                 let full = with_tag(image);
                 let all = on(m, "all-tags");
                 if all && full == image {
                     bail!("tag can't be used with --all-tags/-a");
                 }
-                if !all && full != image {
+                if !all && full != image && !(on(m, "quiet") && is_docker()) {
                     println!("Using default tag: latest");
                 }
                 let platform = text(m, "platform").map(platform).transpose()?.unwrap_or_default();
                 send(s, image, all, &platform, on(m, "quiet")).await?;
                 if on(m, "quiet") {
-                    println!("{full}");
+                    println!("{}", printed_name(if all { image } else { &full }));
                 }
                 Ok(0)
             })
@@ -49,7 +51,7 @@ pub async fn send(s: &Session, image: &str, all_tags: bool, platform: &str, quie
     let full = with_tag(image);
     let (repository, tag) = full.rsplit_once(':').unwrap_or((&full, ""));
     let path = query(
-        &format!("/images/{repository}/push"),
+        &format!("/images/{}/push", segment(repository)?),
         &[("tag", if all_tags { "" } else { tag }), ("platform", platform)],
     );
     progress::follow(&s.client, &path, Body::Empty, auth(image), quiet).await

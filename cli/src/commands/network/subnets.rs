@@ -9,7 +9,8 @@ use serde_json::{Value as Json, json};
 use std::net::IpAddr;
 
 pub fn config(m: &ArgMatches) -> Result<Vec<Json>> {
-    let subnets = list(m, "subnet");
+    let values = |flag| Vec::from_iter(list(m, flag).into_iter().filter(|value| !value.is_empty()));
+    let subnets = values("subnet");
     let mut config: Vec<Json> = subnets.iter().map(|subnet| json!({"Subnet": subnet})).collect();
     let subnet_of = |flag: &str, value: &str| {
         let address = value
@@ -29,7 +30,7 @@ pub fn config(m: &ArgMatches) -> Result<Vec<Json>> {
             .with_context(|| format!("no matching subnet for {flag} {value}"))
     };
     for (flag, field) in [("gateway", "Gateway"), ("ip-range", "IPRange")] {
-        for value in list(m, flag) {
+        for value in values(flag) {
             let at = subnet_of(flag, &value)?;
             ensure!(
                 config[at][field].is_null(),

@@ -17,7 +17,10 @@ pub async fn resolve_self(s: &Session, node: &str) -> Result<String> {
 }
 
 pub async fn change(s: &Session, id: &str, edit: impl Fn(&mut Json)) -> Result<()> {
-    let mut node: Json = s.client.get(&format!("/nodes/{id}")).await?;
+    let mut node: Json = s
+        .client
+        .get(&format!("/nodes/{}", crate::parse::segment(id)?))
+        .await?;
     let version = node["Version"]["Index"].to_string();
     edit(&mut node["Spec"]);
     let path = format!("/nodes/{}/update", node["ID"].as_str().unwrap_or(id));

@@ -2,9 +2,9 @@
 
 use super::options::{generic_resource, publish};
 use crate::commands::container::options::ulimit;
-use crate::commands::values::{extra_host, mount};
+use crate::commands::values::{capability, extra_host, mount};
 use crate::json::JsonExt;
-use crate::parse::{environment, list, many, pairs, spelled};
+use crate::parse::{env_flags, list, many, pairs, spelled};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{ArgMatches, Command};
 use serde_json::{Value as Json, json};
@@ -81,7 +81,7 @@ pub fn apply(m: &ArgMatches, spec: &mut Json) -> Result<()> {
     for (flag, path, kind, ..) in LISTS.iter().filter(|row| !matches!(row.2, Reference)) {
         let (name, _) = spelled(flag);
         let (added, removed) = (list(m, name), removed(m, name));
-        let added = if name == "env" { environment(&added) } else { added };
+        let added = if name == "env" { env_flags(m) } else { added };
         // An empty parent object would count as a change, and restart the tasks.
         if added.is_empty() && spec.pointer(&format!("/{path}")).is_none_or(Json::is_null) {
             removed.iter().for_each(|value| warn_absent(name, value));
@@ -208,7 +208,7 @@ fn without_host(line: &str, name: &str, address: &str) -> Option<Json> {
     }
 }
 
-fn preference(text: &str) -> Result<Json> {
+pub fn preference(text: &str) -> Result<Json> {
     match text.split_once('=') {
         Some(("spread", by)) => Ok(json!({"Spread": {"SpreadDescriptor": by}})),
         _ => bail!("unsupported placement preference {text} (only spread is supported)"),
@@ -217,21 +217,17 @@ fn preference(text: &str) -> Result<Json> {
 
 /// A capability is dropped, left to the default or added, and a flag moves it one step. `RESET` empties the flag's list.
 fn capabilities(m: &ArgMatches, container: &mut Json) {
-    let canonical = |name: &str| match name.trim().to_uppercase() {
-        name if name == "ALL" || name == "RESET" || name.starts_with("CAP_") => name,
-        name => format!("CAP_{name}"),
-    };
     if !m.contains_id("cap-add") && !m.contains_id("cap-drop") {
         return;
     }
     let [(add, mut added), (drop, mut dropped)] =
         [("cap-add", "CapabilityAdd"), ("cap-drop", "CapabilityDrop")].map(|(flag, field)| {
-            let mut given: BTreeSet<String> = list(m, flag).iter().map(|name| canonical(name)).collect();
+            let mut given: BTreeSet<String> = list(m, flag).iter().map(|name| capability(name)).collect();
             let reset = given.remove("RESET");
             let stored: BTreeSet<String> = container[field]
                 .texts()
                 .filter(|_| !reset)
-                .map(canonical)
+                .map(capability)
                 .collect();
             (given, stored)
         });

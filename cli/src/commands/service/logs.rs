@@ -4,6 +4,7 @@ use crate::commands::container::logs;
 use crate::format::short_id;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use crate::terminal::Output;
 use anyhow::Result;
 use clap::ArgMatches;
@@ -35,7 +36,7 @@ pub fn leaf() -> Leaf {
 }
 
 async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let id = required(m, "name")?;
+    let id = object(m, "name")?;
     let (kind, spec) = match s.client.get::<Service>(&format!("/services/{id}")).await {
         Ok(service) => ("services", service.spec.task_template.into()),
         Err(_) => ("tasks", s.client.get::<Task>(&format!("/tasks/{id}")).await?.spec),
@@ -49,7 +50,8 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let prefixed = match given(m, "raw") {
         true => !on(m, "raw"),
         false => {
-            stdout().is_terminal()
+            is_docker()
+                || stdout().is_terminal()
                 || ["no-resolve", "no-task-ids", "no-trunc"]
                     .iter()
                     .any(|flag| on(m, flag))

@@ -4,14 +4,14 @@ mod converge;
 mod exhausted;
 mod explain;
 mod image_origin;
-mod lists;
+pub mod lists;
 mod logs;
 pub mod ls;
 pub mod moving;
-mod options;
+pub mod options;
 mod promote;
 mod rebalance;
-mod references;
+pub mod references;
 mod run_options;
 mod runs;
 pub mod standby;
@@ -23,7 +23,7 @@ mod write;
 use crate::commands::container::inspect;
 use crate::format::Listing;
 use crate::json::JsonExt;
-use crate::leaf::Leaf;
+use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use http::Method;
 use serde_json::Value as Json;
@@ -53,16 +53,7 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 names(Listing::args(c), "SERVICE").arg(switch("no-resolve", "Print IDs instead of names"))
             },
-            run: |s, m| {
-                Box::pin(async move {
-                    let mut wanted = list(m, "filter");
-                    for name in list(m, "names") {
-                        let service: Json = s.client.get(&format!("/services/{name}")).await?;
-                        wanted.push(format!("service={}", service["ID"].text()));
-                    }
-                    tasks::print(s, m, &wanted).await
-                })
-            },
+            run: |s, m| Box::pin(ps(s, m)),
         },
         Leaf {
             path: &["service", "rm"],
@@ -74,4 +65,32 @@ pub fn leaves() -> Vec<Leaf> {
         logs::leaf(),
     ]);
     all
+}
+
+/// A missing service fails the command, after the tasks of the others are listed.
+async fn ps(s: &Session, m: &clap::ArgMatches) -> anyhow::Result<u8> {
+    let (mut wanted, mut code) = (Vec::new(), 0);
+    for name in list(m, "names") {
+        match s
+            .client
+            .get::<Json>(&format!("/services/{}", segment(&name)?))
+            .await
+        {
+            Ok(service) => wanted.push(format!("service={}", service["ID"].text())),
+            Err(error) => {
+                eprintln!("{error}");
+                code = 1;
+            }
+        }
+    }
+    if wanted.is_empty() {
+        return Ok(code);
+    }
+    for filter in list(m, "filter") {
+        wanted.push(match filter.strip_prefix("node=") {
+            Some(node) => format!("node={}", super::node::api::resolve_self(s, node).await?),
+            None => filter.clone(),
+        });
+    }
+    Ok(code | tasks::print(s, m, &wanted).await?)
 }

@@ -2,25 +2,47 @@
 
 use super::lists::{removed, warn_absent};
 use crate::commands::container::options::{endpoint, network_name};
-use crate::commands::image::args::auth;
+use crate::commands::image::args::{auth, with_tag};
 use crate::json::JsonExt;
 use crate::leaf::Session;
 use crate::parse::{list, on};
+use crate::stand_in::is_docker;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use http::{HeaderMap, Method};
 use serde_json::{Value as Json, json};
 use shoal_api_client::Body;
 
-/// The image with the digest that its tag has now, so that all tasks run the same one.
-pub async fn pinned(s: &Session, m: &ArgMatches, name: &str) -> String {
+/// Sets the image of a task template. Docker's CLI also limits the service to nodes of the image's platforms.
+pub async fn set_image(s: &Session, m: &ArgMatches, template: &mut Json, name: &str) {
+    let (image, platforms) = pinned(s, m, name).await;
+    template["ContainerSpec"]["Image"] = image.into();
+    if is_docker() && !platforms.is_empty() {
+        template["Placement"]["Platforms"] = platforms.into();
+    }
+}
+
+fn placement_platform(platform: &Json) -> Json {
+    // Nodes report 32-bit ARM under several names.
+    let architecture = platform["architecture"].as_str().filter(|name| *name != "arm");
+    json!({"Architecture": architecture.unwrap_or_default(), "OS": platform["os"]})
+}
+
+/// The image with the digest that its tag has now, so that all tasks run the same one, and its platforms.
+async fn pinned(s: &Session, m: &ArgMatches, name: &str) -> (String, Vec<Json>) {
+    let tagged = with_tag(name);
+    let name = if is_docker() && !name.is_empty() && !name.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        tagged.as_str()
+    } else {
+        name
+    };
     if on(m, "no-resolve-image") || name.contains('@') {
-        return name.to_owned();
+        return (name.to_owned(), Vec::new());
     }
     // An image that was built or loaded here travels from node to node. A registry's image of that name is another one.
     let local = s.client.get::<Json>(&format!("/images/{name}/json")).await;
     if local.is_ok_and(|image| image["RepoDigests"][0].is_null()) {
-        return name.to_owned();
+        return (name.to_owned(), Vec::new());
     }
     let path = format!("/distribution/{name}/json");
     match s
@@ -28,12 +50,15 @@ pub async fn pinned(s: &Session, m: &ArgMatches, name: &str) -> String {
         .json_with::<Json>(Method::GET, &path, Body::Empty, auth(name))
         .await
     {
-        Ok(found) => found["Descriptor"]["digest"]
-            .as_str()
-            .map_or(name.to_owned(), |digest| format!("{name}@{digest}")),
+        Ok(found) => (
+            found["Descriptor"]["digest"]
+                .as_str()
+                .map_or(name.to_owned(), |digest| format!("{name}@{digest}")),
+            found["Platforms"].items().map(placement_platform).collect(),
+        ),
         Err(error) => {
             eprintln!("image {name} is not pinned to a digest: {error}");
-            name.to_owned()
+            (name.to_owned(), Vec::new())
         }
     }
 }
@@ -71,7 +96,7 @@ async fn edit_networks(s: &Session, m: &ArgMatches, spec: &mut Json) -> Result<(
     let id_of = async |name: &str| {
         let found = s
             .client
-            .get::<Json>(&format!("/networks/{name}?scope=swarm"))
+            .get::<Json>(&format!("/networks/{}?scope=swarm", crate::parse::segment(name)?))
             .await;
         found.map(|network| network["Id"].clone())
     };
@@ -104,7 +129,9 @@ async fn edit_networks(s: &Session, m: &ArgMatches, spec: &mut Json) -> Result<(
             bail!("the service is already attached to network {name}");
         }
         joined["Target"] = name.into();
-        all.push(joined);
+        if !all.contains(&joined) {
+            all.push(joined);
+        }
     }
     *inner = all.into();
     Ok(())
@@ -134,7 +161,7 @@ async fn edit_files(s: &Session, m: &ArgMatches, container: &mut Json, kind: &st
 }
 
 /// `NAME`, or `source=NAME[,target=PATH][,uid=N][,gid=N][,mode=OCTAL]`.
-fn file(given: &str) -> Result<(&str, Json)> {
+pub fn file(given: &str) -> Result<(&str, Json)> {
     let (mut source, mut target) = ("", None);
     let mut file = json!({"UID": "0", "GID": "0", "Mode": 0o444});
     for field in given.split(',') {

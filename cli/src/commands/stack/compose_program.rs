@@ -1,20 +1,11 @@
 //! Finds Docker Compose without the docker CLI, which may be missing or be Shoal's stand-in.
 
-use crate::json::JsonExt;
-use crate::settings;
+use crate::{plugins, settings};
 use anyhow::{Result, bail};
-use shoal_cli_platform::{home, path, program};
+use shoal_cli_platform::program;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::OnceLock;
-
-const PLUGIN_PARENTS: [&str; 5] = [
-    "/usr/local/lib/docker",
-    "/usr/local/libexec/docker",
-    "/usr/lib/docker",
-    "/usr/libexec/docker",
-    "/opt/homebrew/lib/docker",
-];
 
 /// Prefers the user's own Compose to that of the release.
 pub fn find() -> Result<&'static PathBuf> {
@@ -22,37 +13,16 @@ pub fn find() -> Result<&'static PathBuf> {
     if let Some(found) = FOUND.get() {
         return Ok(found);
     }
-    let found = choose(user_directories(), bundled_directory())?;
+    let found = choose(user_directories(), plugins::bundled_directory())?;
     Ok(FOUND.get_or_init(|| found))
 }
 
 /// The docker CLI's plugin directories, then `PATH`.
 fn user_directories() -> Vec<PathBuf> {
-    let own = settings::env("DOCKER_CONFIG")
-        .map(PathBuf::from)
-        .or_else(|| Some(home()?.join(".docker")));
-    let shared: Vec<PathBuf> = match cfg!(windows) {
-        // Not ProgramData, where any user can create the folder.
-        true => {
-            Vec::from_iter(settings::env("ProgramFiles").map(|folder| PathBuf::from(folder).join("Docker")))
-        }
-        false => PLUGIN_PARENTS.map(PathBuf::from).into(),
-    };
-    let config = settings::read().unwrap_or_default();
-    let extra = config["cliPluginsExtraDirs"].texts().map(PathBuf::from);
-    let usual = own
-        .into_iter()
-        .chain(shared)
-        .map(|parent| parent.join("cli-plugins"));
     let path = settings::env("PATH").unwrap_or_default();
     // A relative directory would run a file of the project.
     let path = std::env::split_paths(&path).filter(|dir| dir.is_absolute());
-    extra.chain(usual).chain(path).collect()
-}
-
-fn bundled_directory() -> Option<PathBuf> {
-    let shoal = path::canonical(&std::env::current_exe().ok()?).ok()?;
-    Some(shoal.parent()?.parent()?.join("libexec").join("shoal"))
+    plugins::directories().into_iter().chain(path).collect()
 }
 
 fn program_in(dir: PathBuf) -> Option<PathBuf> {

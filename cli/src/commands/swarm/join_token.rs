@@ -68,9 +68,10 @@ async fn join_token(s: &Session, m: &ArgMatches) -> Result<u8> {
 
 pub async fn how_to_join(s: &Session, role: &str, token: &str) -> Result<()> {
     let info: Json = s.client.get("/info").await?;
+    let program = crate::stand_in::program();
     let remote = info["Swarm"]["RemoteManagers"][0]["Addr"].text();
     println!(
-        "To add a {role} to this swarm, run the following command:\n\n    shoal swarm join --token {token} {remote}\n"
+        "To add a {role} to this swarm, run the following command:\n\n    {program} swarm join --token {token} {remote}\n"
     );
     Ok(())
 }

@@ -136,8 +136,9 @@ async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
     println!("Swarm initialized: current node ({id}) is now a manager.\n");
     let swarm: Json = s.client.get("/swarm").await?;
     join_token::how_to_join(s, "worker", join_token::of(&swarm, "worker")).await?;
+    let program = crate::stand_in::program();
     println!(
-        "To add a manager to this swarm, run 'shoal swarm join-token manager' and follow the instructions.\n"
+        "To add a manager to this swarm, run '{program} swarm join-token manager' and follow the instructions.\n"
     );
     if on(m, "autolock") {
         lock::how_to_unlock(s).await?;

@@ -1,15 +1,12 @@
 //! `system prune`: containers, networks, volumes where asked for, images, build cache.
 
-use crate::commands::container::prune::{request, sure};
+use crate::commands::container::prune::{post, request, show_deleted, sure};
 use crate::format::human_size;
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use anyhow::{Result, bail};
 use clap::ArgMatches;
-use http::Method;
-use serde_json::Value as Json;
-use shoal_api_client::Body;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -32,10 +29,12 @@ pub fn leaf() -> Leaf {
 async fn prune(s: &Session, m: &ArgMatches) -> Result<u8> {
     let given = list(m, "filter");
     let volumes = on(m, "volumes");
-    if volumes && given.iter().any(|f| f.starts_with("until=")) {
+    let mut all_filters = crate::settings::prune_filters(&given)?;
+    all_filters.sort();
+    if volumes && all_filters.iter().any(|f| f.starts_with("until=")) {
         bail!("ERROR: The \"until\" filter is not supported with \"--volumes\"");
     }
-    if !sure(m, &warning(on(m, "all"), volumes, &given))? {
+    if !sure(m, &warning(on(m, "all"), volumes, &all_filters))? {
         return Ok(0);
     }
     let mut kinds = vec![
@@ -54,35 +53,14 @@ async fn prune(s: &Session, m: &ArgMatches) -> Result<u8> {
             wanted.push(format!("dangling={}", !on(m, "all")));
         }
         let report = match kind {
-            "build" => {
-                let path = filtered(&format!("/build/prune?all={}", on(m, "all")), &wanted)?;
-                s.client.json(Method::POST, &path, Body::Empty).await?
-            }
+            "build" => post(s, &format!("/build/prune?all={}", on(m, "all")), &wanted).await?,
             _ => request(s, kind, &wanted).await?,
         };
-        let lines: Vec<String> = report[key].items().flat_map(words).collect();
-        if !lines.is_empty() {
-            println!("{title}\n{}\n", lines.join("\n"));
-        }
+        show_deleted(&report, key, title);
         space += report["SpaceReclaimed"].number();
     }
     println!("Total reclaimed space: {}", human_size(space));
     Ok(0)
-}
-
-fn words(item: &Json) -> Vec<String> {
-    if let Some(name) = item.as_str() {
-        return vec![name.to_owned()];
-    }
-    [("Untagged", "untagged"), ("Deleted", "deleted")]
-        .iter()
-        .filter_map(|(key, word)| {
-            item[key]
-                .as_str()
-                .filter(|w| !w.is_empty())
-                .map(|w| format!("{word}: {w}"))
-        })
-        .collect()
 }
 
 fn warning(all: bool, volumes: bool, filters: &[String]) -> String {

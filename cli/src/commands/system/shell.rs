@@ -31,6 +31,10 @@ pub fn help() -> Leaf {
             Box::pin(async move {
                 let mut root = (s.root_command)();
                 root.build();
+                let name = text(m, "command").filter(|name| root.find_subcommand(name).is_none());
+                if let Some(plugin) = name.and_then(crate::plugins::find) {
+                    return crate::plugins::run(&plugin);
+                }
                 usage(&mut root, &list(m, "command"))?.print_help()?;
                 Ok(0)
             })

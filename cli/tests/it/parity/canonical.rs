@@ -28,6 +28,8 @@ const SKIPPED: &[&str] = &[
     // `shoal build` sends its own copy of the Dockerfile, and reads BuildKit's progress.
     "/build/query/version",
     "/build/query/dockerfile",
+    // Only Shoal has backup and standby labels.
+    "/update/query/endProtection",
     // There is no terminal.
     "/ConsoleSize",
     // `docker service update` drops this flag.

@@ -110,9 +110,11 @@ fn every_docker_flag_exists_and_has_a_case() {
                 .and_then(Command::get_about)
         };
         // `stack` has its own deployment, `context` sends no requests, and `run` has the flags of `create`.
+        // The conformance tests compare `builder prune`.
         if name.is_empty()
             || name.starts_with("stack")
             || name.starts_with("context")
+            || name == "builder prune"
             || !seen.insert(about(&name))
         {
             continue;

@@ -191,6 +191,8 @@ fn flags_after_the_image_keep_their_released_meaning() {
     for (rest, name, args) in [
         ("--name web sleep -d", "web", "sleep -d"),
         ("-- --name web", "", "--name web"),
+        ("--config /etc/app.yml", "", "--config /etc/app.yml"),
+        ("--host 0.0.0.0", "", "--host 0.0.0.0"),
         ("--port 80 --name web", "", "--port 80 --name web"),
     ] {
         let line = format!("service create -d r.test/i:a {rest}");
@@ -206,5 +208,23 @@ fn flags_after_the_image_keep_their_released_meaning() {
             !name.is_empty(),
             "{rest}"
         );
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs the docker CLI")]
+fn an_entrypoint_or_a_foreign_value_gives_flags_to_the_container() {
+    let mock = Mock::start();
+    for (line, command) in [
+        (
+            "create r.test/i:a -c max_connections=200",
+            "-c max_connections=200",
+        ),
+        ("create --entrypoint sh r.test/i:a -c 8", "-c 8"),
+        ("create r.test/i:a -c 8 sh", "sh"),
+    ] {
+        let ran = mock.run(&shoal(), &line.split(' ').collect::<Vec<_>>());
+        let body: Json = serde_json::from_slice(&ran.requests.last().expect(&ran.stderr).body).unwrap();
+        assert_eq!(body["Cmd"], Json::from_iter(command.split(' ')), "{line}");
     }
 }

@@ -58,6 +58,7 @@ mod security;
 mod security_facts;
 mod sharing;
 mod soak;
+mod stand_in;
 mod stopped_daemon;
 mod stories;
 mod streams;

@@ -45,6 +45,10 @@ pub fn leaf() -> Leaf {
 
 async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let (source, target) = (required(m, "source")?, required(m, "target")?);
+    anyhow::ensure!(
+        !source.is_empty() && !target.is_empty(),
+        "the source or the destination is empty"
+    );
     match (split(source), split(target)) {
         ((Some(_), _), (Some(_), _)) => bail!("copying between containers is not supported"),
         ((None, _), (None, _)) => bail!("must specify at least one container source"),

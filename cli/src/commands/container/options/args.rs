@@ -64,7 +64,7 @@ pub const OPTIONS: &[Opt] = &[
     opt("env e", List, "", "Environment variable (NAME=VALUE, or NAME to copy it from this shell)"),
     opt("env-file", List, "", "File with one NAME=VALUE per line"),
     opt("expose", List, "", "Declare a port or range (8000-8010) without publishing it"),
-    opt("gpus", Text, "", "GPUs to pass in: all, a count, or device=ID"),
+    opt("gpus", List, "", "GPUs to pass in: all, a count, or device=ID"),
     opt("group-add", List, "HostConfig/GroupAdd", "Supplementary group, by name or GID"),
     opt("hostname h", Text, "Hostname", "Host name inside the container"),
     opt("init", Switch, "HostConfig/Init", "Start a small init as PID 1, which relays signals and reaps zombies"),

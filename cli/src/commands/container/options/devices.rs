@@ -19,9 +19,7 @@ pub fn apply(m: &ArgMatches, host: &mut Json) -> Result<()> {
     if !named.is_empty() {
         requests.push(json!({"Driver": "cdi", "DeviceIDs": named}));
     }
-    if let Some(spec) = text(m, "gpus") {
-        requests.push(gpus(spec)?);
-    }
+    requests.extend(parsed(m, "gpus", gpus)?);
     if !requests.is_empty() {
         host["DeviceRequests"] = json!(requests);
     }
@@ -44,16 +42,16 @@ pub fn apply(m: &ArgMatches, host: &mut Json) -> Result<()> {
 }
 
 /// `vendor.com/class=name`, as the Container Device Interface names devices.
-fn is_cdi(spec: &str) -> bool {
+pub fn is_cdi(spec: &str) -> bool {
     !spec.starts_with('/')
         && spec
             .split_once('=')
             .is_some_and(|(kind, name)| kind.contains('/') && !name.is_empty())
 }
 
-fn device(text: &str) -> Result<Json> {
+pub fn device(text: &str) -> Result<Json> {
     let parts: Vec<&str> = text.split(':').collect();
-    let access = |a: &str| !a.is_empty() && a.chars().all(|c| "rwm".contains(c));
+    let access = |a: &str| !a.is_empty() && a.chars().all(|c| "rwm".contains(c) && a.matches(c).count() == 1);
     let (host, inside, permissions) = match parts[..] {
         [host] => (host, host, "rwm"),
         [host, a] if access(a) => (host, host, a),
@@ -61,6 +59,11 @@ fn device(text: &str) -> Result<Json> {
         [host, inside, a] if access(a) => (host, inside, a),
         _ => bail!("invalid device specification: {text}"),
     };
+    if host.is_empty() || !inside.starts_with('/') {
+        bail!(
+            "invalid device {text:?}: use HOST_PATH[:PATH][:ACCESS], with absolute paths and the letters r, w and m"
+        );
+    }
     Ok(json!({"PathOnHost": host, "PathInContainer": inside, "CgroupPermissions": permissions}))
 }
 

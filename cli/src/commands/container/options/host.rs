@@ -1,11 +1,13 @@
 //! The members of the request's `HostConfig` whose options are more than a value.
 
 use super::devices;
-use crate::commands::values::{extra_host, mount};
+use crate::commands::values::{capability, extra_host, mount};
 use crate::parse::{each_of, *};
+use crate::stand_in::is_docker;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
+use std::collections::BTreeSet;
 
 /// The API has this option as two empty lists.
 const SYSTEM_PATHS: &str = "systempaths=unconfined";
@@ -13,7 +15,7 @@ const SYSTEM_PATHS: &str = "systempaths=unconfined";
 /// Plain values are there already.
 pub fn host_config(m: &ArgMatches, host: &mut Json) -> Result<()> {
     host["RestartPolicy"] = restart(text(m, "restart").unwrap_or("no"))?;
-    if on(m, "rm") && host["RestartPolicy"]["Name"] != "no" {
+    if on(m, "rm") && !matches!(host["RestartPolicy"]["Name"].as_str(), Some("" | "no")) {
         bail!("conflicting options: cannot specify both --restart and --rm");
     }
     let networks = list(m, "network");
@@ -28,6 +30,9 @@ pub fn host_config(m: &ArgMatches, host: &mut Json) -> Result<()> {
     );
     if list(m, "security-opt").iter().any(|o| o == SYSTEM_PATHS) {
         (host["MaskedPaths"], host["ReadonlyPaths"]) = (json!([]), json!([]));
+    }
+    if text(m, "log-driver") == Some("none") && given(m, "log-opt") && is_docker() {
+        bail!("the log driver none takes no --log-opt");
     }
     host["LogConfig"] =
         json!({"Type": text(m, "log-driver").unwrap_or_default(), "Config": pairs(&list(m, "log-opt"))});
@@ -56,7 +61,17 @@ pub fn host_config(m: &ArgMatches, host: &mut Json) -> Result<()> {
             .with_context(|| format!("invalid --umask {mask:?}: use an octal number"))?
             .into();
     }
-    host["Ulimits"] = each_of(m, "ulimit", ulimit)?;
+    host["Ulimits"] = super::request::last_of_each_name(list(m, "ulimit"))
+        .iter()
+        .map(|limit| ulimit(limit))
+        .collect::<Result<Json>>()?;
+    for (flag, field) in [("cap-add", "CapAdd"), ("cap-drop", "CapDrop")] {
+        if is_docker() && given(m, flag) {
+            host[field] = json!(BTreeSet::from_iter(
+                list(m, flag).iter().map(|name| capability(name))
+            ));
+        }
+    }
     host["Mounts"] = each_of(m, "mount", mount)?;
     devices::apply(m, host)
 }
@@ -82,6 +97,7 @@ pub fn restart(policy: &str) -> Result<Json> {
     if name.is_empty() && policy.contains(':') {
         bail!("invalid restart policy format: no policy provided before colon");
     }
+    let count = if count.is_empty() { "0" } else { count };
     let count: i64 = count
         .parse()
         .map_err(|_| anyhow!("invalid restart policy format: maximum retry count must be an integer"))?;

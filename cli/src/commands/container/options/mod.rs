@@ -9,6 +9,7 @@ mod ports;
 mod request;
 
 pub use args::args;
+pub use devices::{device, is_cdi};
 pub use health::{HEALTH, health};
 pub use host::{restart, ulimit};
 pub use networks::{advanced as endpoint, name_of as network_name};

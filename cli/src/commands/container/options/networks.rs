@@ -2,6 +2,7 @@
 
 use crate::commands::values::csv;
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::{Result, bail};
 use clap::ArgMatches;
 use serde_json::{Map, Value as Json, json};
@@ -18,7 +19,19 @@ pub fn endpoints(m: &ArgMatches) -> Result<Map<String, Json>> {
     if specs.is_empty() {
         specs.push("default".into());
     }
+    let is_built_in = |spec: &&String| {
+        matches!(
+            name_of(spec).split(':').next(),
+            Some("default" | "bridge" | "host" | "none" | "container")
+        )
+    };
+    if is_docker() && (1..specs.len()).contains(&specs.iter().filter(is_built_in).count()) {
+        bail!("conflicting options: cannot join both a user-defined and a built-in network");
+    }
     for (i, spec) in specs.iter().enumerate() {
+        if is_docker() && all.contains_key(&name_of(spec)) {
+            bail!("the network {} is given more than once", name_of(spec));
+        }
         let mut endpoint = if spec.contains('=') {
             advanced(spec)?
         } else {
@@ -36,6 +49,9 @@ pub fn endpoints(m: &ArgMatches) -> Result<Map<String, Json>> {
             }
             let aliases = list(m, "network-alias");
             if !aliases.is_empty() {
+                if is_docker() && !endpoint["Aliases"].is_null() {
+                    bail!("conflicting options: cannot specify both --network-alias and alias=");
+                }
                 endpoint["Aliases"] = json!(aliases);
             }
             let links = list(m, "link");
@@ -58,6 +74,9 @@ pub fn advanced(spec: &str) -> Result<Json> {
     let mut endpoint = json!({});
     let (mut aliases, mut local, mut options) = (Vec::new(), Vec::new(), Vec::new());
     let fields = csv(spec)?;
+    if !fields.iter().any(|field| field.starts_with("name=")) {
+        bail!("the network {spec} has no name=");
+    }
     for field in &fields {
         let Some((key, value)) = field.split_once('=') else {
             bail!("invalid field {field}: expected a comma-separated list of key=value pairs");

@@ -1,10 +1,31 @@
 //! Published ports.
 
-use crate::parse::port;
+use crate::parse::{pairs, port};
 use anyhow::{Result, bail};
 
 /// Ranges `8000-8002:80-82` become single ports.
 pub fn expand(spec: &str) -> Result<Vec<(String, String, String)>> {
+    if spec.contains('=') {
+        let fields = pairs(&spec.split(',').map(str::to_owned).collect::<Vec<_>>());
+        let field = |key: &str| {
+            fields
+                .get(key)
+                .and_then(|value| value.as_str())
+                .unwrap_or_default()
+        };
+        if let Some(key) = fields
+            .keys()
+            .find(|key| !["published", "target", "protocol", "mode"].contains(&key.as_str()))
+        {
+            bail!("unknown key {key} in {spec}: use published=, target= and protocol=");
+        }
+        return expand(&format!(
+            "{}:{}/{}",
+            field("published"),
+            field("target"),
+            field("protocol")
+        ));
+    }
     let (container, ip, host) = port(spec)?;
     let (range, protocol) = container.split_once('/').unwrap_or((&container, "tcp"));
     let ends = |text: &str| -> Result<(u16, u16)> {
@@ -13,7 +34,7 @@ pub fn expand(spec: &str) -> Result<Vec<(String, String, String)>> {
     };
     let (low, high) = ends(range)?;
     if low == high {
-        return Ok(vec![(container, ip, host)]);
+        return Ok(vec![(format!("{low}/{protocol}"), ip, host)]);
     }
     let hosts = if host.is_empty() { None } else { Some(ends(&host)?) };
     if high < low || hosts.is_some_and(|(a, b)| b.checked_sub(a) != Some(high - low)) {

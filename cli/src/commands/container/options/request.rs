@@ -4,6 +4,7 @@ use super::{args::OPTIONS, health::health, host::host_config, networks::endpoint
 use crate::commands::options::apply;
 use crate::commands::values::absolute;
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use serde_json::{Map, Value as Json, json};
@@ -20,8 +21,10 @@ pub fn request(m: &ArgMatches, attach: bool) -> Result<Json> {
         // An empty one resets the image's.
         body["Entrypoint"] = json!([entrypoint]);
     }
-    body["Env"] = json!(env_of(m)?);
-    body["Labels"] = Json::Object(pairs(&[file_lines(m, "label-file")?, list(m, "label")].concat()));
+    body["Env"] = json!([env_files(m)?, last_of_each_name(env_flags(m))].concat());
+    let mut labels = file_lines(m, "label-file")?;
+    labels.retain(|line| line.contains('=') || !is_docker());
+    body["Labels"] = Json::Object(pairs(&[labels, list(m, "label")].concat()));
     let wanted = streams(m, attach)?;
     body["AttachStdin"] = Json::from(wanted.stdin);
     body["AttachStdout"] = Json::from(wanted.stdout);
@@ -47,7 +50,10 @@ pub fn request(m: &ArgMatches, attach: bool) -> Result<Json> {
     let mut binds = Vec::new();
     for volume in list(m, "volume") {
         if volume.contains(':') {
-            binds.push(absolute_bind(&volume)?);
+            let bind = absolute_bind(&volume)?;
+            if !binds.contains(&bind) {
+                binds.push(bind);
+            }
         } else {
             volumes.insert(volume, json!({}));
         }
@@ -124,7 +130,16 @@ pub fn env_files(m: &ArgMatches) -> Result<Vec<String>> {
 
 /// The files come first, so that `--env` wins.
 pub fn env_of(m: &ArgMatches) -> Result<Vec<String>> {
-    Ok([env_files(m)?, environment(&list(m, "env"))].concat())
+    Ok([env_files(m)?, env_flags(m)].concat())
+}
+
+/// Keeps the last `NAME=VALUE` of each name.
+pub fn last_of_each_name(mut pairs: Vec<String>) -> Vec<String> {
+    let mut seen = std::collections::HashSet::new();
+    pairs.reverse();
+    pairs.retain(|pair| seen.insert(pair.split('=').next().map(str::to_owned)));
+    pairs.reverse();
+    pairs
 }
 
 /// A relative source is relative to our own folder, not the daemon's.
