@@ -78,7 +78,7 @@ pub enum Reply {
     Document,
     /// A JSON array of objects that belong to stacks.
     List,
-    /// A JSON object with such an array in this field.
+    /// A JSON object with such an array in each of these fields, which spaces separate.
     ListIn(&'static str),
     /// A JSON array of volume records.
     Records,

@@ -25,9 +25,9 @@ fn of(spec: &ServiceSpec) -> Option<(u64, usize)> {
 pub(crate) fn is_same_apart_from_label(a: &ServiceSpec, b: &ServiceSpec) -> bool {
     let [mut a, mut b] = [a, b].map(ServiceSpec::clone);
     for key in [LABEL, protection::DECLARED] {
- a.labels.remove(key);
- b.labels.remove(key);
-}
+        a.labels.remove(key);
+        b.labels.remove(key);
+    }
     a == b
 }
 

@@ -4,8 +4,8 @@ use crate::placement::{constraints_mut, earlier_tie, is_compose, needs_tie, shar
 use crate::stack::dependencies;
 use crate::{Finding, Findings, groups, names, revision};
 use shoal_api_types::labels::{
-    COMPOSE, SHARED_PATHS, STACK_DATA_NODE, ServiceOptions, Shared, VOLUME_AFFINITY,
-    VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED,
+    COMPOSE, SHARED_PATHS, STACK_DATA_NODE, ServiceOptions, Shared, VOLUME_AFFINITY, VOLUME_FOLLOW,
+    VOLUME_GROUP, VOLUME_SHARED,
 };
 use shoal_api_types::swarm::{Service, ServiceSpec};
 use shoal_node_core_cluster::data::protection;

@@ -42,7 +42,9 @@ impl Context<'_> {
             TaskState::Running if self.unhealthy.contains(task.id.as_str()) => {
                 return Some(UNHEALTHY.because(HEALTH_FAILS));
             }
-            TaskState::New | TaskState::Pending if !task.status.err.is_empty() => self.missing_data(task).unwrap_or_else(|| pending(&task.status.err)),
+            TaskState::New | TaskState::Pending if !task.status.err.is_empty() => self
+                .missing_data(task)
+                .unwrap_or_else(|| pending(&task.status.err)),
             TaskState::Starting if task.status.err.starts_with(routed_port::UNREACHABLE) => {
                 PORT_UNREACHABLE.because(&task.status.err)
             }
@@ -59,7 +61,10 @@ impl Context<'_> {
         Some(Problem {
             detail: missing.message,
             hint: missing.command.unwrap_or_default(),
-            ..DATA_MISSING.because(format!("its data is missing on {}: check first that the disk is mounted", missing.node))
+            ..DATA_MISSING.because(format!(
+                "its data is missing on {}: check first that the disk is mounted",
+                missing.node
+            ))
         })
     }
 

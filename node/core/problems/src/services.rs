@@ -53,9 +53,9 @@ impl Context<'_> {
                     .unwrap_or_default()
                     .into(),
                 hint: match found.code == DATA_MISSING.0 && !found.hint.is_empty() {
- true => found.hint.clone(),
- false => format!("shoal service {verb} {name}"),
-},
+                    true => found.hint.clone(),
+                    false => format!("shoal service {verb} {name}"),
+                },
                 ..found
             })
         };

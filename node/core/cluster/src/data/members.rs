@@ -9,7 +9,9 @@ use crate::volumes::{self, records};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::ServiceOptions;
 use shoal_api_types::swarm::ModeKind;
-use shoal_raft_objects::{CopyState, DataMember, NodeId, Service, ServiceId, ServiceSpec, Task, Volume, VolumeId};
+use shoal_raft_objects::{
+    CopyState, DataMember, NodeId, Service, ServiceId, ServiceSpec, Task, Volume, VolumeId,
+};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,14 +32,19 @@ pub(crate) fn record(draft: &mut Draft<'_>, id: &ServiceId) {
             used.insert(copy.id.clone(), last.map(|user| user.slot).into_iter().collect());
         }
     }
-    for task in state.tasks_of_service(id).filter(|task| task.slot != 0 && occupies(task)) {
+    for task in state
+        .tasks_of_service(id)
+        .filter(|task| task.slot != 0 && occupies(task))
+    {
         for name in volumes::names_and_paths(state, task) {
             let id = Volume::id_of(&name.at(state, &task.node_id), &task.node_id);
             used.entry(id).or_default().insert(task.slot);
         }
     }
     let changed = used.into_iter().filter_map(|(id, slots)| {
-        let copy = state.volume(&id).filter(|copy| copy.state == CopyState::Current)?;
+        let copy = state
+            .volume(&id)
+            .filter(|copy| copy.state == CopyState::Current)?;
         Some(next(state, copy, &service.spec, slots))
     });
     for copy in changed.collect::<Vec<_>>() {
@@ -71,7 +78,8 @@ fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTree
     let old = entry(copy, &spec.name);
     slots.extend(old.iter().flat_map(|old| &old.slots));
     let new = member(state, copy, spec, slots);
-    let replaced = old.or_else(|| predecessor(state, copy, spec, new.as_ref()?).filter(|old| is_removed(old)));
+    let replaced =
+        old.or_else(|| predecessor(state, copy, spec, new.as_ref()?).filter(|old| is_removed(old)));
     let replaced = replaced.map(|old| old.service.clone());
     let mut removed = 0;
     copy.members.retain(|member| {
@@ -86,7 +94,8 @@ fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTree
 fn member(state: &State, copy: &Volume, spec: &ServiceSpec, slots: BTreeSet<u64>) -> Option<DataMember> {
     let (name, path) = slots.iter().find_map(|slot| {
         let all = volumes::targets(state, spec, *slot).into_iter();
-        all.filter(|(name, _)| name.at(state, &copy.node) == copy.name).max_by_key(|(name, _)| name.writes)
+        all.filter(|(name, _)| name.at(state, &copy.node) == copy.name)
+            .max_by_key(|(name, _)| name.writes)
     })?;
     Some(DataMember {
         service: spec.name.clone(),
@@ -99,10 +108,16 @@ fn member(state: &State, copy: &Volume, spec: &ServiceSpec, slots: BTreeSet<u64>
 }
 
 /// The writer whose place a new member takes, as after a rename. A job, such as a migration, takes no server's place.
-fn predecessor<'a>(state: &State, copy: &'a Volume, spec: &ServiceSpec, new: &DataMember) -> Option<&'a DataMember> {
+fn predecessor<'a>(
+    state: &State,
+    copy: &'a Volume,
+    spec: &ServiceSpec,
+    new: &DataMember,
+) -> Option<&'a DataMember> {
     let has_ended = |old: &DataMember| {
         state.service_named(&old.service).is_none_or(|service| {
-            old.path == new.path && (service.stopped || service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 }))
+            old.path == new.path
+                && (service.stopped || service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 }))
         })
     };
     let all = copy.members.iter().filter(|_| new.writes && !spec.mode.is_job());
@@ -114,9 +129,12 @@ fn predecessor<'a>(state: &State, copy: &'a Volume, spec: &ServiceSpec, new: &Da
 pub(super) fn former<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a DataMember> {
     let stack = spec.labels.get(STACK).filter(|stack| !stack.is_empty())?;
     let own = || current(state).filter(|copy| copy.members.iter().any(|member| member.stack == *stack));
-    let namesake = own().filter_map(|copy| entry(copy, &spec.name)).find(|old| old.stack == *stack);
+    let namesake = own()
+        .filter_map(|copy| entry(copy, &spec.name))
+        .find(|old| old.stack == *stack);
     namesake.or_else(|| {
-        let all = own().filter_map(|copy| predecessor(state, copy, spec, &member(state, copy, spec, [1].into())?));
+        let all =
+            own().filter_map(|copy| predecessor(state, copy, spec, &member(state, copy, spec, [1].into())?));
         all.max_by_key(|old| !old.policy.is_empty())
     })
 }
@@ -124,17 +142,25 @@ pub(super) fn former<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a Dat
 /// Whether the task's service has given up this copy. The tasks that showed it may have been deleted since.
 pub(crate) fn has_left(state: &State, task: &Task, name: &str, node: &NodeId) -> bool {
     // A replica that the update has not reached restarts with its earlier mounts.
-    let is_latest = state.service(&task.service_id).is_some_and(|service| service.spec_version == task.spec_version);
-    let copy = records::get(state, name, node).filter(|copy| copy.state == CopyState::Current && !copy.members.is_empty());
+    let is_latest = state
+        .service(&task.service_id)
+        .is_some_and(|service| service.spec_version == task.spec_version);
+    let copy = records::get(state, name, node)
+        .filter(|copy| copy.state == CopyState::Current && !copy.members.is_empty());
     is_latest && task.slot != 0 && copy.is_some_and(|copy| entry(copy, &task.service.name).is_none())
 }
 
 /// The node of the host path that the task's replica has used last.
 pub(crate) fn last_node<'a>(state: &'a State, task: &Task) -> Option<&'a NodeId> {
     let own = current(state).filter(|copy| {
-        copy.name.starts_with('/') && entry(copy, &task.service.name).is_some_and(|own| own.slots.contains(&task.slot))
+        copy.name.starts_with('/')
+            && entry(copy, &task.service.name).is_some_and(|own| own.slots.contains(&task.slot))
     });
-    let last = own.max_by_key(|copy| copy.last_user.as_ref().map(|user| (user.slot == task.slot, user.index)))?;
+    let last = own.max_by_key(|copy| {
+        copy.last_user
+            .as_ref()
+            .map(|user| (user.slot == task.slot, user.index))
+    })?;
     Some(&last.node)
 }
 

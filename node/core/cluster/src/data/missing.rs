@@ -31,11 +31,17 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
     let names = is_required(state, task).then(|| volumes::names(state, task))?;
     let copy = names.iter().find_map(|name| {
         let nodes = node.map_or_else(|| volumes::holders(state, task, name), |node| vec![node.clone()]);
-        nodes.iter().find_map(|node| records::get(state, &name.at(state, node), node).filter(|copy| copy.missing))
+        nodes
+            .iter()
+            .find_map(|node| records::get(state, &name.at(state, node), node).filter(|copy| copy.missing))
     })?;
     let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
     // The daemon reads its volumes when it starts.
-    let restart = if name.starts_with('/') { "" } else { " and restart the daemon there" };
+    let restart = if name.starts_with('/') {
+        ""
+    } else {
+        " and restart the daemon there"
+    };
     let mut message = format!("volume {name} is missing on {node}: mount its disk{restart}, ");
     let newest = newest_copy(state, copy);
     if let Some((time, command)) = &newest {
@@ -53,13 +59,19 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
 /// Its time, and the command that makes it the live data.
 fn newest_copy(state: &State, copy: &Volume) -> Option<(Timestamp, String)> {
     let standby = crate::standby::of_volume(state, &copy.name, &copy.node).and_then(|record| {
-        let point = record.copy.iter().chain(&record.former).find_map(|copy| copy.point.as_ref())?;
+        let point = record
+            .copy
+            .iter()
+            .chain(&record.former)
+            .find_map(|copy| copy.point.as_ref())?;
         let time = Timestamp::from_unix_nanos(point.taken_at.0.into());
         Some((time, format!("shoal service promote {}", record.name)))
     });
     let backups = state.backup_sources().iter().filter_map(|record| {
         let (source, subject) = (&record.source, &record.source.subject);
-        let has_volume = !subject.dump && subject.node_id == copy.node.as_str() && source.identities.contains_key(&copy.name);
+        let has_volume = !subject.dump
+            && subject.node_id == copy.node.as_str()
+            && source.identities.contains_key(&copy.name);
         let last = source.last.as_ref().filter(|_| has_volume)?;
         Some((last.time, format!("shoal backup restore {}", record.name)))
     });
@@ -69,7 +81,10 @@ fn newest_copy(state: &State, copy: &Volume) -> Option<(Timestamp, String)> {
 /// For a task that only anonymous volumes tie to a lost node. They may have got files after the node's last report, so it waits.
 pub(crate) fn advice_for_anonymous(state: &State, task: &Task) -> Option<String> {
     let names = volumes::names(state, task);
-    let command = |name: &VolumeName| name.generated.then(|| format!("`shoal volume release {}`", name.shown(None)));
+    let command = |name: &VolumeName| {
+        name.generated
+            .then(|| format!("`shoal volume release {}`", name.shown(None)))
+    };
     let commands: Vec<String> = names.iter().map(command).collect::<Option<_>>()?;
     (!commands.is_empty()).then(|| {
         format!(

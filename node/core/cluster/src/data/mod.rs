@@ -9,5 +9,5 @@ pub mod protection;
 mod tests;
 
 pub(crate) use members::{has_left, last_node, record};
-pub(crate) use missing::{advice_for_anonymous, is_required};
 pub use missing::{Missing, missing};
+pub(crate) use missing::{advice_for_anonymous, is_required};

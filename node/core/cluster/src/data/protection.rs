@@ -7,9 +7,9 @@ use super::members;
 use crate::validate;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{
-    ALLOW_PARTIAL, BACKUP, BACKUP_DUMP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, FAILOVER, FAILOVER_MAX_LOSS, MAX_FREEZE,
-    NODE_LOSS, NODE_LOSS_LEASE, SHARED_PATHS, STANDBY, STANDBY_RATE, ServiceOptions, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP,
-    VOLUME_SHARED,
+    ALLOW_PARTIAL, BACKUP, BACKUP_DUMP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, FAILOVER,
+    FAILOVER_MAX_LOSS, MAX_FREEZE, NODE_LOSS, NODE_LOSS_LEASE, SHARED_PATHS, STANDBY, STANDBY_RATE,
+    ServiceOptions, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED,
 };
 use shoal_raft_objects::ServiceSpec;
 use shoal_raft_store::State;
@@ -24,16 +24,33 @@ const OFF: &str = "off";
 const KINDS: [(&str, &str); 2] = [(BACKUP, "backups"), (STANDBY, "standby copies")];
 /// Each key comes after those that it depends on.
 const KEYS: [&str; 12] = [
-    BACKUP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, BACKUP_KEEP, BACKUP_DUMP, STANDBY, STANDBY_RATE, FAILOVER, FAILOVER_MAX_LOSS,
-    NODE_LOSS_LEASE, MAX_FREEZE, ALLOW_PARTIAL,
+    BACKUP,
+    BACKUP_SCHEDULE,
+    BACKUP_TIMEZONE,
+    BACKUP_KEEP,
+    BACKUP_DUMP,
+    STANDBY,
+    STANDBY_RATE,
+    FAILOVER,
+    FAILOVER_MAX_LOSS,
+    NODE_LOSS_LEASE,
+    MAX_FREEZE,
+    ALLOW_PARTIAL,
 ];
 
 /// Completes a spec that is about to be created or updated, and returns warnings. With `ends`, the user has removed the labels
 /// that it lacks.
-pub fn apply(state: &State, old: Option<&ServiceSpec>, spec: &mut ServiceSpec, ends: bool) -> Result<Vec<String>, String> {
+pub fn apply(
+    state: &State,
+    old: Option<&ServiceSpec>,
+    spec: &mut ServiceSpec,
+    ends: bool,
+) -> Result<Vec<String>, String> {
     let before = match old {
         Some(old) => policy(&old.labels),
-        None => members::former(state, spec).map(|member| member.policy.clone()).unwrap_or_default(),
+        None => members::former(state, spec)
+            .map(|member| member.policy.clone())
+            .unwrap_or_default(),
     };
     let mut kept = Vec::new();
     if !ends && old.is_none_or(|old| old.labels.contains_key(STACK)) {
@@ -43,15 +60,21 @@ pub fn apply(state: &State, old: Option<&ServiceSpec>, spec: &mut ServiceSpec, e
     remove_off(&mut spec.labels, state.backup_target(&OFF.into()).is_some());
     let declared = keys_in_file(&spec.labels);
     set_declared(&mut spec.labels, declared);
-    let ended = KINDS.iter().filter(|(key, _)| before.contains_key(*key) && !spec.labels.contains_key(*key));
-    let ended = ended.map(|(key, what)| format!("its {what} end, because the label {key} was removed or set to off"));
+    let ended = KINDS
+        .iter()
+        .filter(|(key, _)| before.contains_key(*key) && !spec.labels.contains_key(*key));
+    let ended =
+        ended.map(|(key, what)| format!("its {what} end, because the label {key} was removed or set to off"));
     Ok(check_kept(old, spec, kept)?.into_iter().chain(ended).collect())
 }
 
 /// Completes a spec of `shoal stack deploy` as [`apply`] will, so that the plan shows no change that does not happen.
 pub fn deploy(old: Option<&ServiceSpec>, spec: &mut ServiceSpec) -> Result<Option<String>, String> {
     let given = policy(&as_stored(old, spec).labels);
-    set_declared(&mut spec.labels, KEYS.into_iter().filter(|key| given.contains_key(*key)).collect());
+    set_declared(
+        &mut spec.labels,
+        KEYS.into_iter().filter(|key| given.contains_key(*key)).collect(),
+    );
     let before = old.map(|old| policy(&old.labels)).unwrap_or_default();
     let kept = keep_undeclared(&before, &mut spec.labels);
     check_kept(old, &as_stored(old, spec), kept)
@@ -60,7 +83,10 @@ pub fn deploy(old: Option<&ServiceSpec>, spec: &mut ServiceSpec) -> Result<Optio
 /// The spec without the protection that it turns off.
 pub fn as_stored(old: Option<&ServiceSpec>, spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
-    remove_off(&mut spec.labels, old.is_some_and(|old| is_set(&old.labels, BACKUP, OFF)));
+    remove_off(
+        &mut spec.labels,
+        old.is_some_and(|old| is_set(&old.labels, BACKUP, OFF)),
+    );
     spec
 }
 
@@ -82,7 +108,11 @@ pub fn roll_back(current: &ServiceSpec, previous: &mut ServiceSpec) -> Option<St
 /// The labels that make up the policy.
 pub(super) fn policy(labels: &Labels) -> Labels {
     let mut policy = Labels::new();
-    for key in KEYS.into_iter().filter(|key| has_effect(labels, key)).chain([DECLARED]) {
+    for key in KEYS
+        .into_iter()
+        .filter(|key| has_effect(labels, key))
+        .chain([DECLARED])
+    {
         copy(labels, &mut policy, key);
     }
     policy
@@ -112,7 +142,8 @@ fn keep_undeclared(before: &Labels, labels: &mut Labels) -> Vec<&'static str> {
 /// Returns the keys that were added.
 fn keep(before: &Labels, labels: &mut Labels, except: &[&str]) -> Vec<&'static str> {
     let keys = KEYS.into_iter().filter(|key| !except.contains(key));
-    keys.filter(|key| has_effect(labels, key) && copy(before, labels, key)).collect()
+    keys.filter(|key| has_effect(labels, key) && copy(before, labels, key))
+        .collect()
 }
 
 /// A group is protected as a whole, and `docker stack deploy` lacks the labels that form it.
@@ -123,8 +154,16 @@ fn keep_group(state: &State, old: &ServiceSpec, spec: &mut ServiceSpec) -> Vec<&
     if !is_dropped || !all.any(|labels| labels.get(VOLUME_GROUP) == group && is_protected(labels)) {
         return Vec::new();
     }
-    let keys = [VOLUME_AFFINITY, VOLUME_GROUP, VOLUME_FOLLOW, VOLUME_SHARED, SHARED_PATHS];
-    keys.into_iter().filter(|key| copy(&old.labels, &mut spec.labels, key)).collect()
+    let keys = [
+        VOLUME_AFFINITY,
+        VOLUME_GROUP,
+        VOLUME_FOLLOW,
+        VOLUME_SHARED,
+        SHARED_PATHS,
+    ];
+    keys.into_iter()
+        .filter(|key| copy(&old.labels, &mut spec.labels, key))
+        .collect()
 }
 
 /// Removes each label with the value `off`, and its options. A backup target may have that name.
@@ -141,7 +180,9 @@ fn remove_off(labels: &mut Labels, is_target: bool) {
 
 fn keys_in_file(labels: &Labels) -> Vec<&'static str> {
     let listed = labels.get(DECLARED).map_or("", String::as_str);
-    KEYS.into_iter().filter(|key| listed.split(',').any(|own| own == *key)).collect()
+    KEYS.into_iter()
+        .filter(|key| listed.split(',').any(|own| own == *key))
+        .collect()
 }
 
 fn set_declared(labels: &mut Labels, mut keys: Vec<&str>) {
@@ -153,7 +194,11 @@ fn set_declared(labels: &mut Labels, mut keys: Vec<&str>) {
 }
 
 /// An error about a label that the user did not send has to say where it comes from.
-fn check_kept(old: Option<&ServiceSpec>, spec: &ServiceSpec, kept: Vec<&str>) -> Result<Option<String>, String> {
+fn check_kept(
+    old: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+    kept: Vec<&str>,
+) -> Result<Option<String>, String> {
     let check = |warning: String| match validate::protection(spec, old) {
         Ok(()) => Ok(warning),
         Err(why) => Err(format!("{why}; {warning}")),
@@ -167,10 +212,17 @@ fn warning(spec: &ServiceSpec, mut kept: Vec<&str>) -> Option<String> {
     let kinds = KINDS.iter().filter(|(key, _)| kept.contains(key));
     let off: Vec<String> = kinds.map(|(key, _)| format!("{key}={OFF}")).collect();
     let remedy = match off.is_empty() {
-        true => format!("to remove one, use `shoal service update --label-rm {} {}`", kept.first()?, spec.name),
+        true => format!(
+            "to remove one, use `shoal service update --label-rm {} {}`",
+            kept.first()?,
+            spec.name
+        ),
         false => format!("to end the protection, set {}", off.join(" and ")),
     };
-    Some(format!("the labels that protect its data are kept, although this version lacks them ({}): {remedy}", kept.join(", ")))
+    Some(format!(
+        "the labels that protect its data are kept, although this version lacks them ({}): {remedy}",
+        kept.join(", ")
+    ))
 }
 
 /// Returns whether the label was added. One that `to` has stays as it is.

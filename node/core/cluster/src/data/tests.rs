@@ -25,13 +25,25 @@ fn update(old: &ServiceSpec, mut new: ServiceSpec) -> Result<ServiceSpec, String
 fn a_stack_keeps_each_label_that_is_not_turned_off() {
     for (old, given, stored) in [
         ("backup=a backup.keep=all", "backup=b", "backup=b backup.keep=all"),
-        ("backup=a backup.keep=all volumes.max-freeze=9s", "backup=off backup.dump=x", ""),
+        (
+            "backup=a backup.keep=all volumes.max-freeze=9s",
+            "backup=off backup.dump=x",
+            "",
+        ),
         (AUTO, "", AUTO),
         (AUTO, "volumes.standby=off", ""),
-        (AUTO, "volumes.failover=manual", "volumes.standby=1m volumes.failover=manual"),
+        (
+            AUTO,
+            "volumes.failover=manual",
+            "volumes.standby=1m volumes.failover=manual",
+        ),
         ("node-loss=at-most-once node-loss.lease=9s", "", ""),
     ] {
-        assert_eq!(update(&spec(old), spec(given)), Ok(spec(stored)), "{old}, then {given}");
+        assert_eq!(
+            update(&spec(old), spec(given)),
+            Ok(spec(stored)),
+            "{old}, then {given}"
+        );
     }
     let refusal = update(&spec("backup=a"), spec("volumes.affinity=none")).expect_err("a conflict");
     assert!(refusal.contains("shoal.backup=off"), "{refusal}");
@@ -44,7 +56,9 @@ fn a_stack_keeps_each_label_that_is_not_turned_off() {
 fn a_file_ends_only_what_it_had() {
     let deploy = |old: &ServiceSpec, labels: &str| {
         let mut new = spec(&format!("compose=true {labels}"));
-        protection::deploy(Some(old), &mut new).and_then(|_| update(old, new)).expect("no conflict")
+        protection::deploy(Some(old), &mut new)
+            .and_then(|_| update(old, new))
+            .expect("no conflict")
     };
     let both = deploy(&spec("volumes.standby=1m"), "backup=a");
     assert_eq!(both.labels[DECLARED], "shoal.backup");

@@ -134,7 +134,10 @@ impl<'a> Restore<'a> {
                 ..user
             });
             record.empty = false;
-            if let Some(old) = self.own_copies().find(|copy| copy.name == *name && !copy.members.is_empty()) {
+            if let Some(old) = self
+                .own_copies()
+                .find(|copy| copy.name == *name && !copy.members.is_empty())
+            {
                 record.members.clone_from(&old.members);
             }
             all.push(record);

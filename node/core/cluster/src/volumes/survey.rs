@@ -6,8 +6,8 @@ use crate::liveness;
 use crate::task::{is_wanted, occupies};
 use shoal_node_core_host::task::volumes::generated_for;
 use shoal_raft_objects::{
-    CopyState, FeatureLevel, FoundVolume, Kind, NodeId, NodeState, ServiceSpec, TaskState, Volume, VolumeQuery,
-    VolumeStorage, Write,
+    CopyState, FeatureLevel, FoundVolume, Kind, NodeId, NodeState, ServiceSpec, TaskState, Volume,
+    VolumeQuery, VolumeStorage, Write,
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +77,8 @@ pub fn of_unconfirmed(state: &State) -> BTreeMap<NodeId, VolumeQuery> {
         let node = state.node(&record.node);
         if let Some(node) = node.filter(|node| node.status.state == NodeState::Ready)
             && (record.state == CopyState::Reserved
-                || record.empty || record.missing
+                || record.empty
+                || record.missing
                 || !is_reported(state, &record.name, &node.id))
         {
             queries
@@ -157,7 +158,10 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
                     None => writes.extend(present(state, node, found)),
                 },
                 // Nodes of earlier releases report no removals.
-                None if state.node(node).is_some_and(|node| node.description.feature_level() < FeatureLevel::V8) => {
+                None if state
+                    .node(node)
+                    .is_some_and(|node| node.description.feature_level() < FeatureLevel::V8) =>
+                {
                     writes.extend(absent(state, name, node, true))
                 }
                 None => writes.extend(absent(state, name, node, false)),
@@ -169,11 +173,16 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
 
 /// The record of the same copy from before its host left the cluster and joined again, or before a restore of the cluster.
 fn before_rejoining<'a>(state: &'a State, id: &NodeId, found: &'a FoundVolume) -> Option<&'a Arc<Volume>> {
-    let node = state.node(id).filter(|_| !(found.empty || found.external || found.outgoing))?;
+    let node = state
+        .node(id)
+        .filter(|_| !(found.empty || found.external || found.outgoing))?;
     // A survey may have come before the former node was marked down.
     let is_new = |old: &Volume| {
         records::get(state, &found.name, id).is_none_or(|own| {
-            own.state == CopyState::Found && state.node(&old.node).is_some_and(|former| liveness::is_rejoined_as(former, node))
+            own.state == CopyState::Found
+                && state
+                    .node(&old.node)
+                    .is_some_and(|former| liveness::is_rejoined_as(former, node))
         })
     };
     let mut namesakes = state
@@ -184,7 +193,10 @@ fn before_rejoining<'a>(state: &'a State, id: &NodeId, found: &'a FoundVolume) -
         return None;
     }
     records::named(state, &found.name).find(|old| {
-        let used = old.last_user.as_ref().map_or(old.meta.updated_at, |user| user.at.max(old.meta.created_at));
+        let used = old
+            .last_user
+            .as_ref()
+            .map_or(old.meta.updated_at, |user| user.at.max(old.meta.created_at));
         old.state == CopyState::Current
             && is_new(old)
             && old.hostname == node.description.hostname
@@ -241,7 +253,10 @@ fn absent(state: &State, name: &str, node: &NodeId, was_removed: bool) -> Option
         true => {
             record.missing
                 || tasks.iter().any(|task| task.desired < TaskState::Remove)
-                || record.members.iter().any(|member| state.service_named(&member.service).is_some())
+                || record
+                    .members
+                    .iter()
+                    .any(|member| state.service_named(&member.service).is_some())
         }
         false => !was_removed,
     };
@@ -250,12 +265,16 @@ fn absent(state: &State, name: &str, node: &NodeId, was_removed: bool) -> Option
         && !record.missing
         && tasks.iter().all(|task| task.status.container.is_none())
         && tasks.iter().any(|task| {
-            matches!(task.status.state, TaskState::Failed | TaskState::Orphaned) && !task.existing_volumes.contains(&record.name)
+            matches!(task.status.state, TaskState::Failed | TaskState::Orphaned)
+                && !task.existing_volumes.contains(&record.name)
         });
     match is_kept {
         true => None,
         false if record.state == CopyState::Current && is_needed && !was_never_created => {
-            let missing = Volume { missing: true, ..Volume::clone(record) };
+            let missing = Volume {
+                missing: true,
+                ..Volume::clone(record)
+            };
             records::store(state, missing)
         }
         false if is_reported || !tasks.is_empty() => removed(),
