@@ -6,7 +6,6 @@ use shoal_api_types::swarm::ServiceSpec;
 use shoal_node_core_cluster::{http, validate};
 use shoal_node_core_host::volume_options;
 use shoal_node_core_network::ipam;
-use shoal_node_core_schedule::cron;
 use shoal_raft_objects::network::{ENCRYPTED, ORIGINAL_SUBNET};
 use std::collections::BTreeMap;
 
@@ -15,13 +14,6 @@ const SHARING_HINT: &str = "A deployer sees it only if its label shoal.shared-wi
 pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> Vec<Finding> {
     let mut refusals = port_conflicts(plan, cluster);
     refusals.extend(plan.steps.iter().filter_map(service_conflict));
-    refusals.extend(plan.steps.iter().filter_map(|step| {
-        let why = cron::check_days(&step.spec, step.deployed.map(|old| &old.spec)).err()?;
-        Some(Finding::new(
-            format!("services.{}.deploy.labels", step.service.key),
-            why,
-        ))
-    }));
     refusals.extend(route_conflicts(plan, cluster));
     refusals.extend(subnet_conflicts(stack, cluster));
     refusals.extend(

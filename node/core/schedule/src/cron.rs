@@ -73,7 +73,7 @@ impl<'a> Schedule<'a> {
     /// From the values of `shoal.backup.schedule` and `shoal.backup.timezone`.
     pub fn of_backup(expression: &'a str, timezone: &'a str) -> Result<Self, String> {
         let schedule = Self::new((BACKUP_SCHEDULE, expression), (BACKUP_TIMEZONE, timezone))?;
-        check_day_fields(BACKUP_SCHEDULE, expression).map(|()| schedule)
+        ambiguous_days(expression).map_or(Ok(schedule), |why| Err(invalid(BACKUP_SCHEDULE, expression, why)))
     }
 
     /// Each value comes with its label's key, for errors.
@@ -151,33 +151,27 @@ fn parse(expression: &str) -> Result<Cron, String> {
         .map_err(|error| format!("{FORM} ({error})"))
 }
 
-/// Refuses day fields that crontab(5) reads differently: there, both must match if one begins with `*`. An expression that is
-/// `stored` already keeps its meaning.
-pub fn check_days(spec: &ServiceSpec, stored: Option<&ServiceSpec>) -> Result<(), String> {
-    let is_new = |expression: &&String| stored.is_none_or(|old| old.labels.get(LABEL) != Some(*expression));
-    let Some(expression) = spec.labels.get(LABEL).filter(is_new) else {
-        return Ok(());
-    };
-    check_day_fields(LABEL, expression)
+/// A warning for day fields that crontab(5) reads differently: there, both must match if one begins with `*`.
+pub fn days_warning(spec: &ServiceSpec) -> Option<String> {
+    let expression = spec.labels.get(LABEL)?;
+    ambiguous_days(expression).map(|why| format!("{LABEL}={expression} is ambiguous: {why}"))
 }
 
-fn check_day_fields(key: &str, expression: &str) -> Result<(), String> {
+fn ambiguous_days(expression: &str) -> Option<String> {
     let [.., day, _, weekday] = expression.split_whitespace().collect::<Vec<_>>()[..] else {
-        return Ok(());
+        return None;
     };
     // `+` asks for both to match.
     let either_matches = !weekday.starts_with('+')
         && [day, weekday]
             .iter()
             .all(|field| !matches!(field.split(',').next(), Some("*" | "?")));
-    if either_matches && (day.starts_with('*') || weekday.starts_with('*')) {
-        let why = format!(
+    (either_matches && (day.starts_with('*') || weekday.starts_with('*'))).then(|| {
+        format!(
             "a crontab runs it when both the day {day} and the weekday {weekday} match, Shoal when either does. \
              Write SUN#1 for a month's first Sunday, +{weekday} if both must match, or a range instead of * if either may"
-        );
-        return Err(invalid(key, expression, why));
-    }
-    Ok(())
+        )
+    })
 }
 
 /// A step begins again with each hour, day or month: `*/90 * * * *` would run hourly.

@@ -86,12 +86,12 @@ fn any_graph_gives_an_order_or_a_real_cycle() {
 }
 
 #[test]
-fn days_that_a_crontab_reads_differently_are_refused_unless_stored() {
+fn days_that_a_crontab_reads_differently_get_a_warning() {
     for expression in ["0 3 1-7 * */7", "0 3 */2 * MON", "0 0 3 */2 * */2"] {
         let spec = job(&format!("cron={expression}"));
-        let refusal = cron::check_days(&spec, Some(&job("cron=@daily"))).expect_err(expression);
-        assert!(refusal.contains("SUN#1"), "{refusal}");
-        assert_eq!(check(&spec).and(cron::check_days(&spec, Some(&spec))), Ok(()));
+        let warning = cron::days_warning(&spec).expect(expression);
+        assert!(warning.contains("SUN#1"), "{warning}");
+        assert_eq!(check(&spec), Ok(()));
     }
     // 1970 began on a Thursday.
     for (days, first) in [
@@ -102,7 +102,7 @@ fn days_that_a_crontab_reads_differently_are_refused_unless_stored() {
         ("1-31/2 * MON", 1),
     ] {
         let spec = job(&format!("cron=0 3 {days}"));
-        assert_eq!(cron::check_days(&spec, None), Ok(()));
+        assert_eq!(cron::days_warning(&spec), None);
         let next = cron::Schedule::of(&spec).unwrap().unwrap().next_after(0).unwrap();
         assert_eq!(next / 86_400 + 1, first, "{days}");
     }

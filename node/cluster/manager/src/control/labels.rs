@@ -62,7 +62,7 @@ pub(super) async fn require_levels(
 /// Describes what was accepted in a service's spec and has no effect, or may have none.
 pub(super) fn service_warnings(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Slice<String> {
     let mut warnings = labels::service_warnings(spec);
-    warnings.extend(shoal_node_core_schedule::cron::check_days(spec, None).err());
+    warnings.extend(shoal_node_core_schedule::cron::days_warning(spec));
     if let Some(container) = &spec.task_template.container_spec {
         let config = Config {
             labels: container.labels.clone().into(),

@@ -116,7 +116,6 @@ pub(super) fn check_labels(state: &State, spec: &ServiceSpec, old: Option<&Servi
         return Ok(());
     }
     schedule::check(spec).map_err(|why| invalid_argument(&why))?;
-    schedule::cron::check_days(spec, old).map_err(|why| invalid_argument(&why))?;
     depends::check_cycles(state, spec).map_err(|why| invalid_argument(&why.0))
 }
 

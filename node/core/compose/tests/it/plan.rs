@@ -228,13 +228,10 @@ fn a_deployed_image_is_recognised_by_digest_or_id() {
 }
 
 #[test]
-fn ambiguous_days_are_refused_only_in_a_new_schedule() {
-    let (mut cluster, file) = (
-        cluster(),
-        "a: {image: i, deploy: {labels: {shoal.cron: '0 3 1-7 * */7'}}}",
+fn ambiguous_days_are_accepted() {
+    let file = "a: {image: i, deploy: {labels: {shoal.cron: '0 3 1-7 * */7'}}}";
+    assert_eq!(
+        text(&plan(&stack(file), &cluster(), &[], false).findings.refusals),
+        ""
     );
-    let refusals = |cluster: &Cluster| text(&plan(&stack(file), cluster, &[], false).findings.refusals);
-    assert!(refusals(&cluster).contains("SUN#1"));
-    deploy(&mut cluster, file, 1);
-    assert_eq!(refusals(&cluster), "");
 }
