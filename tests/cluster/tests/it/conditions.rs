@@ -194,8 +194,7 @@ fn a_node_that_goes_down_is_logged_and_counted() {
     });
     let metrics = scrape(manager);
     has(&metrics, "shoal_nodes_marked_down_total 2");
-    let restarts = metrics
-        .lines()
-        .find(|line| line.starts_with("shoal_service_restarts_total"));
-    has(restarts.unwrap(), "} 1");
+    let line = |name: &str| metrics.lines().find(|line| line.starts_with(name)).expect(name);
+    has(line("shoal_service_policy_restarts_total"), "} 0");
+    has(line("shoal_service_restarts_total"), "} 1");
 }

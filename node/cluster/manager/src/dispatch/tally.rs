@@ -7,7 +7,10 @@ use std::collections::HashMap;
 
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
 pub(crate) struct Counted {
+    /// Tasks that the restart policy replaced.
     pub restarts: u64,
+    /// Tasks that a fault of their node ended.
+    pub lost: u64,
     /// When a task of the job last completed.
     pub last_success: Option<Time>,
 }
@@ -36,7 +39,7 @@ impl Tally {
                 },
                 Object::Task(task),
             ) if is_lost(task) && !is_lost(old) => {
-                self.change(view, task, |counted| counted.restarts += 1);
+                self.change(view, task, |counted| counted.lost += 1);
             }
             _ => {}
         }

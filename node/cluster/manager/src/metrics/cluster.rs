@@ -150,6 +150,11 @@ fn add_services(out: &mut Scrape, state: &State, tally: &Tally) {
     out.counters(
         "shoal_service_restarts",
         "Tasks that the restart policy replaced, or that were lost with their node",
+        series(|s| Some((s.counted.restarts + s.counted.lost) as f64)),
+    );
+    out.counters(
+        "shoal_service_policy_restarts",
+        "Tasks that the restart policy replaced",
         series(|s| Some(s.counted.restarts as f64)),
     );
     out.gauges(

@@ -166,6 +166,7 @@ fn cluster_figures_come_from_the_leader(leader: &Host, follower: &Host, worker: 
         ("shoal_service_replicas_running", "\"web\"", 3),
         ("shoal_service_replicas_pending", "\"stuck\"", 1),
         ("shoal_service_restarts_total", "\"web\"", 0),
+        ("shoal_service_policy_restarts_total", "\"crash\"", 2),
         ("shoal_job_completed_tasks", "\"once\"", 1),
         ("shoal_network_addresses", "\"back\"", 62),
         // The gateway, the service and three tasks.
