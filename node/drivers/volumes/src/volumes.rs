@@ -49,6 +49,8 @@ pub struct Volume {
     pub id: String,
     /// It got its name with its data, or as the target of a move.
     pub filled: bool,
+    /// No task has had it. False for a volume of an earlier build, and for one that came with its data.
+    pub standalone: bool,
 }
 
 /// The maps that the client sent when it created the volume. Docker shows such a map as `{}` if it is empty, others as `null`.
@@ -77,6 +79,8 @@ struct Record {
     id: String,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     filled: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    standalone: bool,
 }
 
 impl From<Volume> for Record {
@@ -92,6 +96,7 @@ impl From<Volume> for Record {
             former_name: volume.former_name,
             id: volume.id,
             filled: volume.filled,
+            standalone: volume.standalone,
         }
     }
 }
@@ -190,7 +195,10 @@ impl Volumes {
             return Ok(volume.clone());
         }
         options::check(name, &options, self.quota.is_some())?;
-        let record = Record::new(labels, options, sent);
+        let record = Record {
+            standalone: true,
+            ..Record::new(labels, options, sent)
+        };
         let draft = self.root.join(format!("{UNFINISHED}new-{name}"));
         let made = self.make(&draft, &record).and_then(|()| {
             let path = self.root.join(name);
@@ -364,6 +372,7 @@ impl Volumes {
             former_name: record.former_name,
             id: record.id,
             filled: record.filled,
+            standalone: record.standalone,
             mountpoint: self.root.join(name).join("_data"),
         }
     }

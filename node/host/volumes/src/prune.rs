@@ -2,7 +2,7 @@
 
 use crate::api::Volumes;
 use crate::error::{Error, Result, blocking};
-use crate::table::ANONYMOUS;
+use crate::table::{ANONYMOUS, VolumeTable};
 use async_trait::async_trait;
 use shoal_api_types::Filters;
 use shoal_api_types::volume::VolumePruneReport;
@@ -15,6 +15,27 @@ use std::sync::Arc;
 pub trait ServiceVolumes: Send + Sync + 'static {
     /// Those of `names` that a service would mount on this node, even if it has no task now.
     async fn needed(&self, names: Vec<String>) -> Result<Vec<String>, String>;
+}
+
+impl VolumeTable {
+    /// Records that a task mounts or binds these paths, so that only a manager can release their volumes for pruning.
+    pub async fn mark_used_by_task(&self, sources: Vec<String>) -> Result<()> {
+        let names = sources.iter().flat_map(|path| {
+            let parts = path.split('/');
+            parts
+                .clone()
+                .zip(parts.skip(1))
+                .filter(|(parent, _)| *parent == "volumes")
+        });
+        let used: Vec<Volume> = names
+            .filter_map(|(_, name)| self.driver().get(name).ok())
+            .collect();
+        for volume in used.into_iter().filter(|volume| volume.standalone) {
+            let driver = self.driver().clone();
+            blocking(move || driver.mark_used_by_task(&volume.name).map_err(Error::internal)).await?;
+        }
+        Ok(())
+    }
 }
 
 impl Volumes {
@@ -40,7 +61,7 @@ impl Volumes {
             let wanted = plain && (all || volume.labels.contains_key(ANONYMOUS));
             wanted && !excluded && filters.matches_labels("label", label) && self.is_unused(&volume.name)
         });
-        let needed = self.needed_by_services(&candidates).await?;
+        let needed = self.needed_by_services(&candidates).await;
         candidates.retain(|volume| !needed.contains(&volume.name));
         Ok((candidates, needed))
     }
@@ -74,27 +95,25 @@ impl Volumes {
             && self.table.binders_of(name).is_empty()
     }
 
-    /// Anonymous volumes need no manager: a full disk may be what cost the quorum.
-    async fn needed_by_services(&self, candidates: &[Volume]) -> Result<BTreeSet<String>> {
+    /// Without a manager, those that a task may have used: a full disk may be what cost the quorum.
+    async fn needed_by_services(&self, candidates: &[Volume]) -> BTreeSet<String> {
         let services = self.services.read().clone();
         let Some(services) = services.filter(|_| !candidates.is_empty()) else {
-            return Ok(BTreeSet::new());
+            return BTreeSet::new();
         };
         match services
             .needed(candidates.iter().map(|volume| volume.name.clone()).collect())
             .await
         {
-            Ok(needed) => Ok(needed.into_iter().collect()),
-            Err(_)
-                if candidates
-                    .iter()
-                    .all(|volume| volume.labels.contains_key(ANONYMOUS)) =>
-            {
-                Ok(BTreeSet::new())
+            Ok(needed) => needed.into_iter().collect(),
+            Err(error) => {
+                tracing::warn!(error, "could not query the volumes that services need");
+                let kept = candidates.iter().filter(|volume| {
+                    let is_standalone = volume.standalone && !volume.filled;
+                    !is_standalone && !volume.labels.contains_key(ANONYMOUS)
+                });
+                kept.map(|volume| volume.name.clone()).collect()
             }
-            Err(why) => Err(Error::unavailable(format!(
-                "could not prune named volumes, which a service may need: {why}; prune without --all, or use `volume rm`"
-            ))),
         }
     }
 }

@@ -197,6 +197,10 @@ impl Creator {
         let selinux = &self.checks.confinement.selinux;
         let made = async {
             warnings.extend(selinux.assign(&mut record, &bind_modes, predecessor)?);
+            if of_task {
+                let sources = record.mounts.iter().map(|mount| mount.point.source.clone());
+                self.volumes.mark_used_by_task(sources.collect()).await?;
+            }
             self.make(&record, &image, &dir, &resolved.fill).await
         };
         if let Err(e) = made.await {

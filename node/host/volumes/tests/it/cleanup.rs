@@ -17,16 +17,21 @@ impl ServiceVolumes for NoManager {
 }
 
 #[tokio::test]
-async fn without_a_manager_only_anonymous_volumes_are_pruned() {
+async fn without_a_manager_only_volumes_of_tasks_are_kept() {
     let node = Node::new();
-    node.volumes.keep_for(Arc::new(NoManager));
     node.create("anonymous", &[(ANONYMOUS, "")], &[]).await;
-    node.create("data", &[], &[]).await;
+    for name in ["bound", "data", "plain"] {
+        node.create(name, &[], &[]).await;
+    }
+    let used =
+        ["anonymous/_data", "bound/_data/db", "data/_data"].map(|path| format!("/root/volumes/{path}"));
+    node.table.mark_used_by_task(used.into()).await.unwrap();
+    std::fs::create_dir_all(node.dir.path().join("volumes/earlier/_data")).unwrap();
+    let node = Node::open(node.dir);
+    node.volumes.keep_for(Arc::new(NoManager));
     let mut all = Filters::new();
     all.add("all", "true");
-    let error = node.volumes.prune(all).await.unwrap_err();
-    assert!(error.message.contains("no manager responded"), "{error}");
-    assert_eq!(node.names(), ["anonymous", "data"]);
-    node.volumes.prune(Filters::new()).await.unwrap();
-    assert_eq!(node.names(), ["data"]);
+    let report = node.volumes.prune(all).await.unwrap();
+    assert_eq!(report.volumes_kept, node.names());
+    assert_eq!(node.names(), ["bound", "data", "earlier"]);
 }
