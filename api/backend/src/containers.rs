@@ -65,6 +65,8 @@ pub struct Logs {
     pub follow: bool,
     pub timestamps: bool,
     pub details: bool,
+    /// The details hide the values of environment variables.
+    pub hide_env: bool,
     /// None is all.
     pub tail: Option<u64>,
     pub since: Option<Timestamp>,

@@ -17,6 +17,7 @@ mod forwarding;
 mod images;
 mod ingress;
 mod listed;
+pub mod log_details;
 mod log_lines;
 mod monitor;
 mod moves;

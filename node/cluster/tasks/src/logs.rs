@@ -27,6 +27,7 @@ pub async fn read(
         since,
         until: None,
         joined: false,
+        hide_env: false,
     };
     let (send, receive) = mpsc::channel(LINES_AHEAD);
     let mut log = match containers.logs(name, request).await {

@@ -54,6 +54,16 @@ fn the_logs_of_all_nodes_are_merged() {
     let expected = actions.map(|(node, action)| format!("{node},container,{action},box,,ok"));
     assert_eq!(audit(manager, "--object box"), expected);
 
+    ok(
+        manager,
+        &format!("run -d --name db {stack} --stop-signal KILL {IMAGE} sleep 1000"),
+    );
+    ok(worker, &format!("exec {first}/db true"));
+    assert_eq!(
+        audit(worker, "--stack shop -n 1"),
+        [format!("{second},exec,start,db,shop,ok")]
+    );
+
     has(&err(manager, "audit --node nowhere"), "node nowhere not found");
     out(manager, "swarm update --worker-forwarding=false");
     eventually("the worker reads its own log only", LIMIT, || {

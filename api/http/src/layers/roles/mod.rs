@@ -65,6 +65,11 @@ impl Judge<'_> {
             // The options of `ps` can show the environment.
             set_target(request, &rule.path(found.object), None)?;
         }
+        if View(self.grant).hides_env_in_log(rule) {
+            // The handler reads the first value of a parameter.
+            let query = format!("hide-env=1&{}", request.uri().query().unwrap_or(""));
+            set_target(request, &rule.path(found.object), Some(&query))?;
+        }
         if rule.reply == Reply::Events {
             responses::set_event_filters(request, self.grant)?;
         }

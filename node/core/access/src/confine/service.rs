@@ -12,14 +12,16 @@ use std::net::IpAddr;
 /// The other drivers connect to addresses and sockets from the host.
 const LOG_DRIVERS: [&str; 4] = ["", "json-file", "local", "none"];
 /// Without a driver's name the options go to the daemon's default driver, so they need their own list.
-const LOG_OPTIONS: [&str; 7] = [
+const LOG_OPTIONS: [&str; 9] = [
     "max-size",
     "max-file",
     "compress",
     "mode",
     "max-buffer-size",
     "labels",
+    "labels-regex",
     "env",
+    "env-regex",
 ];
 /// These apply to the container's network namespace only.
 const SYSCTLS: [&str; 10] = [
@@ -94,7 +96,9 @@ impl Findings {
         self.networks(networks);
         if let Some(Driver { name, options }) = log_driver {
             self.add_unless("the log driver", [name], one_of(&LOG_DRIVERS));
-            self.add_unless("the log option", options.keys(), one_of(&LOG_OPTIONS));
+            // With another driver, a tag can select the stream or route of another stack.
+            let keys = options.keys().filter(|key| *key != "tag" || name != "json-file");
+            self.add_unless("the log option", keys, one_of(&LOG_OPTIONS));
         }
         if let Some(ResourceRequirements {
             limits: _,

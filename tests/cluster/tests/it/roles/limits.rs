@@ -14,6 +14,39 @@ const IDLE: &str = "service create -d --no-resolve-image --replicas 0";
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_deployer_adds_log_details_whose_variables_a_viewer_cannot_read() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let viewer = host.add_user("ann", &["--role", "viewer"]);
+    let deployer = host.add_user("bob", &["--role", "deployer", "--stack", "shop"]);
+    let stack = "com.docker.stack.namespace=shop";
+    ok(
+        host,
+        &format!("network create -d overlay --label {stack} shop_net"),
+    );
+    let create = format!(
+        "service create -d --no-resolve-image --name shop_web --label {stack} --container-label {stack} \
+         --container-label team=a -e TOKEN={CANARY} --restart-condition none --network shop_net \
+         --log-driver json-file --log-opt tag=web --log-opt env=TOKEN --log-opt labels=team {IMAGE} echo hello"
+    );
+    deployer.docker_ok(host, &words(&create));
+    eventually("the task has logged", SOON, || {
+        ok(host, "service logs shop_web").contains("hello").then_some(())
+    });
+    for logs in [
+        "service logs --details shop_web".to_owned(),
+        format!("logs --details {}", ok(host, "ps -aq")),
+    ] {
+        has(&deployer.docker_ok(host, &words(&logs)), CANARY);
+        has(
+            &viewer.docker_ok(host, &words(&logs)),
+            "TOKEN=[hidden],tag=web,team=a hello",
+        );
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_viewer_reads_no_plugin_setting_or_quoted_value() {
     let c = Cluster::form(1, 0);
     let host = &c.hosts[0];
