@@ -64,8 +64,10 @@ pub fn engine_config(config: &Config) -> Result<EngineConfig> {
     crate::rootless::configure(&mut engine);
     if config.features.get("cdi") == Some(&false.into()) {
         engine.cdi_dirs.clear();
-    } else if !config.cdi_spec_dirs.is_empty() {
-        engine.cdi_dirs.clone_from(&config.cdi_spec_dirs);
+    } else if let Some(dirs) = &config.cdi_spec_dirs {
+        engine.cdi_dirs.clone_from(dirs);
+        // `--cdi-spec-dir=` is the empty list.
+        engine.cdi_dirs.retain(|dir| !dir.as_os_str().is_empty());
     }
     engine.selinux_enabled = config.selinux_enabled;
     engine.userns_remap.clone_from(&config.userns_remap);

@@ -10,6 +10,8 @@ docker run -d --name one busybox sleep 1000 >/dev/null
 is "exec is confined" "$confined" "$(docker exec one cat /proc/self/attr/current)"
 is "inspect names the profile" docker-default "$(docker inspect -f '{{.AppArmorProfile}}' one)"
 docker rm -f one >/dev/null
+echo -n docker-default >/sys/kernel/security/apparmor/.remove
+is "an unloaded profile is loaded again" "$confined" "$(output_of busybox cat /proc/self/attr/current)"
 
 probe='
 import socket

@@ -124,7 +124,7 @@ pub struct Config {
     pub selinux_enabled: bool,
     pub seccomp_profile: String,
     pub oom_score_adjust: i64,
-    pub cdi_spec_dirs: Vec<PathBuf>,
+    pub cdi_spec_dirs: Option<Vec<PathBuf>>,
     pub image_gc_high: i64,
     /// 0: ten below `image_gc_high`.
     pub image_gc_low: i64,
@@ -239,7 +239,7 @@ impl Default for Config {
             selinux_enabled: false,
             seccomp_profile: String::new(),
             oom_score_adjust: 0,
-            cdi_spec_dirs: Vec::new(),
+            cdi_spec_dirs: None,
             image_gc_high: 0,
             image_gc_low: 0,
             image_gc_keep_releases: 0,

@@ -1,4 +1,4 @@
-//! AppArmor, where the kernel has it: our default profile loaded once, and a process confined at its exec.
+//! AppArmor, where the kernel has it: our default profile, and a process confined at its exec.
 
 use std::io::Write;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -101,12 +101,7 @@ pub fn is_loaded() -> bool {
 /// Loads the default profile. `copy` keeps the text that was loaded last, so that a restart does not run the parser and an
 /// upgrade does.
 pub fn load(copy: &Path) -> Result<(), String> {
-    let abi = if Path::new(ABI_FILE).exists() {
-        ABI_RULE
-    } else {
-        ""
-    };
-    let profile = format!("{abi}{PROFILE}");
+    let profile = default_profile();
     let is_current = std::fs::read_to_string(copy).is_ok_and(|text| text == profile);
     let is_admins = ADMIN_PROFILES.iter().any(|path| Path::new(path).exists());
     if (is_current || is_admins) && is_loaded() {
@@ -116,6 +111,23 @@ pub fn load(copy: &Path) -> Result<(), String> {
     // Without the copy the next start only loads the profile again.
     let _ = std::fs::write(copy, profile);
     Ok(())
+}
+
+/// Loads the default profile if it was unloaded, as `aa-remove-unknown` does.
+pub fn ensure_loaded() -> Result<(), String> {
+    match is_loaded() {
+        true => Ok(()),
+        false => run_parser(&default_profile()),
+    }
+}
+
+fn default_profile() -> String {
+    let abi = if Path::new(ABI_FILE).exists() {
+        ABI_RULE
+    } else {
+        ""
+    };
+    format!("{abi}{PROFILE}")
 }
 
 fn run_parser(profile: &str) -> Result<(), String> {

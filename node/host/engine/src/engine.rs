@@ -242,6 +242,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         },
     };
     let processes = Processes {
+        settings: settings.clone(),
         launcher: launcher.clone(),
         groups: groups.clone(),
         confinement: confinement.clone(),

@@ -1,6 +1,7 @@
 //! Long-lived processes without a container, for managed plugins and the ingress proxy. The caller owns their state and supervises them.
 
 use crate::blocking::blocking;
+use crate::config::Settings;
 use crate::control_groups::ControlGroups;
 use crate::error::{Result, internal, invalid};
 use crate::launch::{self, Confinement};
@@ -19,6 +20,7 @@ pub struct Processes {
     pub(crate) launcher: Launcher,
     pub(crate) groups: ControlGroups,
     pub(crate) confinement: Arc<Confinement>,
+    pub(crate) settings: Settings,
 }
 
 pub struct NewProcess {
@@ -32,7 +34,7 @@ pub struct NewProcess {
     pub run_dir: PathBuf,
     pub exit_file: PathBuf,
     pub log: LogTarget,
-    /// Applies the built-in profile, if the kernel can.
+    /// Applies the built-in profile, if the kernel can, and so needs the built-in runtime. Otherwise the default runtime applies.
     pub seccomp: bool,
 }
 
@@ -84,6 +86,11 @@ impl Processes {
                 Some(netns.try_clone_fd().map_err(internal)?)
             }
         };
+        let live = self.settings.get();
+        let runtime = match process.seccomp {
+            true => None,
+            false => crate::runtimes::find(&live, &live.default_runtime)?,
+        };
         // Plugins start before the engine's recovery, which otherwise creates the parent.
         self.groups.prepare()?;
         let launch = Launch {
@@ -108,7 +115,7 @@ impl Processes {
             exit_file: process.exit_file,
             seccomp: seccomp.transpose()?,
             gate: true,
-            runtime: None,
+            runtime,
             tied: false,
             lease: None,
         };

@@ -183,7 +183,7 @@ fn a_reload_counts_at_once_and_is_told() {
     assert_eq!(info["Debug"], true);
     assert_eq!(info["LiveRestoreEnabled"], false);
     assert_eq!(info["Runtimes"]["foo"]["path"], "/bin/true");
-    assert_eq!(info["RegistryConfig"]["Mirrors"], json!(["https://m"]));
+    assert_eq!(info["RegistryConfig"]["Mirrors"], json!(["https://m/"]));
     let cidrs = info["RegistryConfig"]["InsecureRegistryCIDRs"]
         .as_array()
         .expect("a list");

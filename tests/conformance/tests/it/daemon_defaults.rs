@@ -271,3 +271,47 @@ fn an_open_api_port_is_a_warning() {
         );
     }
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn the_default_runtime_starts_plugins() {
+    let mut e = engine();
+    let program = host(&mut e).dir().join("runtime");
+    let runc = shoal_tests_harness::require(shoal_tests_harness::Tool::Runc);
+    fs::write(
+        &program,
+        format!("#!/bin/sh\ntouch \"$0.called\"; exec {runc} \"$@\"\n"),
+    )
+    .unwrap();
+    fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
+    configure(
+        &mut e,
+        &json!({"default-runtime": "other", "runtimes": {"other": {"path": program}}}),
+    );
+    create_and_enable(&e, "plugin");
+    assert!(program.with_extension("called").exists());
+    e.ok(&["plugin", "disable", "plugin"]);
+    e.ok(&["plugin", "enable", "plugin"]);
+    e.ok(&["plugin", "rm", "-f", "plugin"]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn an_empty_list_replaces_the_default_cdi_directories() {
+    let mut e = engine();
+    configure(&mut e, &json!({"cdi-spec-dirs": []}));
+    assert_eq!(e.ok(&["info", "-f", "{{len .CDISpecDirs}}"]), "0");
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_classic_step_defaults_to_the_images_command() {
+    let e = engine();
+    let text = "FROM shoaltest\nCMD echo ran >/out\nRUN []\n";
+    crate::builds::built(
+        &e,
+        &crate::builds::Project::new(&[("Dockerfile", text)]),
+        &["-t=built"],
+    );
+    assert_eq!(e.ok(&["run", "--rm", "built", "cat", "/out"]), "ran");
+}

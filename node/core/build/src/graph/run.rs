@@ -41,7 +41,15 @@ pub fn run(
         return Ok(());
     };
     let (command, script, summary) = with_heredocs(command, heredocs);
-    let args = command.args(&state.file.config.shell);
+    let config = &state.file.config;
+    let mut args = command.args(&config.shell);
+    if args.is_empty() && builder.options.classic {
+        // Its step is a container, which takes the image's command if it has none.
+        args = match config.entrypoint.is_empty() {
+            true => config.cmd.to_vec(),
+            false => config.entrypoint.to_vec(),
+        };
+    }
     if args.is_empty() {
         return Err(Error::new("RUN requires at least one argument"));
     }

@@ -78,12 +78,19 @@ impl Confinement {
             .iter()
             .map(|u| (u.name.to_ascii_lowercase(), u.soft, u.hard))
             .collect();
+        // A privileged exec gets all capabilities, and stays in the profile of its container.
+        let apparmor = self.apparmor(record);
+        if self.host.apparmor_default
+            && apparmor.as_deref() == Some(runtime::apparmor::DEFAULT)
+            && let Err(error) = runtime::apparmor::ensure_loaded()
+        {
+            tracing::error!(%error, "could not load the AppArmor profile");
+        }
         Ok(Rights {
             user,
             caps,
             no_new_privileges: seccomp::no_new_privileges(&host.security_opt),
-            // A privileged exec gets all capabilities, and stays in the profile of its container.
-            apparmor: self.apparmor(record),
+            apparmor,
             rlimits,
             umask: host.umask,
             oom_score_adj: i32::try_from(host.oom_score_adj).unwrap_or(0),
