@@ -3,7 +3,7 @@
 use crate::Scheduler;
 use futures_util::{StreamExt, stream};
 use shoal_api_backend::ClusterNode;
-use shoal_api_types::backup::{Job, JobError, Operation, Repository};
+use shoal_api_types::backup::{FailureKind, Job, JobError, Operation, Repository};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -16,8 +16,23 @@ const INTERVAL_PER_NODE: Duration = Duration::from_millis(100);
 /// Each check starts restic, so a node that has passed is checked less often.
 const PASSED_INTERVALS: u32 = 6;
 
-/// The time and the error of each node's last check, by its id.
-pub(crate) type Checks = BTreeMap<String, (Instant, Option<JobError>)>;
+/// Each node's last check, by its id.
+pub(crate) type Checks = BTreeMap<String, Check>;
+
+pub(crate) struct Check {
+    at: Instant,
+    error: Option<JobError>,
+    previous_failed: bool,
+}
+
+impl Check {
+    /// A node that is unreachable once may only be changing its manager.
+    fn lasting_error(&self) -> Option<JobError> {
+        self.error
+            .clone()
+            .filter(|error| self.previous_failed || error.kind != FailureKind::Node)
+    }
+}
 
 impl Scheduler {
     /// The errors of the last checks, by node id. Only a leader or a single host has any.
@@ -25,7 +40,7 @@ impl Scheduler {
         let (is_current, checks) = (self.has_work(), self.checks.lock().await);
         let errors = checks
             .iter()
-            .filter_map(|(id, (_, error))| Some((id.clone(), error.clone()?)));
+            .filter_map(|(id, check)| Some((id.clone(), check.lasting_error()?)));
         errors.filter(|_| is_current).collect()
     }
 
@@ -40,7 +55,7 @@ impl Scheduler {
                 .collect();
             let mut checks = self.checks.lock().await;
             checks.retain(|id, _| up.contains(id));
-            nodes.retain(|node| !matches!(checks.get(&node.id), Some((at, None)) if at.elapsed() < interval * PASSED_INTERVALS));
+            nodes.retain(|node| !matches!(checks.get(&node.id), Some(Check { at, error: None, .. }) if at.elapsed() < interval * PASSED_INTERVALS));
             drop(checks);
             self.check_nodes(nodes).await;
             sleep(interval).await;
@@ -63,10 +78,13 @@ impl Scheduler {
             .await
             .ok()?
             .err();
-        self.checks
-            .lock()
-            .await
-            .insert(node.id, (Instant::now(), error.clone()));
+        let mut checks = self.checks.lock().await;
+        let check = Check {
+            at: Instant::now(),
+            error: error.clone(),
+            previous_failed: checks.get(&node.id).is_some_and(|check| check.error.is_some()),
+        };
+        checks.insert(node.id, check);
         Some(format!("{} cannot run backups: {}", node.name, error?))
     }
 }
