@@ -243,6 +243,3 @@ pub struct NetworkUpdateResponse {
     pub services: Vec<String>,
     pub containers: Vec<String>,
 }
-
-/// Part of each finding in [`Examined`] that reports a blocked encrypted path.
-pub const ENCRYPTED_PATH_BLOCKED: &str = "for encrypted traffic";

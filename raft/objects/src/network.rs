@@ -7,8 +7,6 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-pub use shoal_api_types::network::ENCRYPTED_PATH_BLOCKED;
-
 /// The driver of networks that span nodes.
 pub const OVERLAY: &str = "overlay";
 /// The driver option that turns encryption on.

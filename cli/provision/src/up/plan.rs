@@ -119,17 +119,26 @@ impl Plan {
         &self.hosts[(0..self.hosts.len()).min_by_key(rank).unwrap_or(0)]
     }
 
-    /// The `ssh://` URLs of the named hosts, and those that earlier commands recorded for the nodes that are not down.
+    /// The `ssh://` URLs of the named hosts, and those that earlier commands recorded and that are not stale.
     pub fn urls(&self) -> Vec<String> {
         let named = self.hosts.iter().map(|host| host.destination.url());
-        let up = self.survey.nodes.iter().filter(|node| !is_down(node));
+        let up = self.survey.nodes.iter().filter(|node| !self.has_stale_url(node));
         named.chain(up.filter_map(recorded_url)).collect()
     }
 
-    /// The recorded URLs of the nodes that are down.
-    pub fn down_urls(&self) -> Vec<String> {
-        let down = self.survey.nodes.iter().filter(|node| is_down(node));
-        down.filter_map(recorded_url).collect()
+    /// The recorded URLs that may not work.
+    pub fn stale_urls(&self) -> Vec<String> {
+        let stale = self.survey.nodes.iter().filter(|node| self.has_stale_url(node));
+        stale.filter_map(recorded_url).collect()
+    }
+
+    /// Whether the node is down, or this command reaches it by another login, address or port.
+    fn has_stale_url(&self, node: &Node) -> bool {
+        is_down(node)
+            || self.survey.servers.iter().zip(&self.hosts).any(|(server, host)| {
+                self.survey.node(server).is_some_and(|own| own.id == node.id)
+                    && recorded_url(node) != Some(host.destination.url())
+            })
     }
 
     pub fn host_at(&self, url: &str) -> Option<&Host> {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(90);
 const NO_NODES_FIX: &str = "name one of its managers too, and make sure that most managers run; or omit this host.
-If addresses have changed, name all managers.
+If addresses or firewalls have changed, name all managers.
 If half of the managers or more were reinstalled, first run `shoal swarm init --force-new-cluster` on one of the others.
 If all were, see docs/operate/disaster-recovery.md";
 
@@ -74,7 +74,7 @@ async fn admit_moved_members(hosts: &[Host], survey: &Survey) -> Result<bool> {
         let server = &survey.servers[index];
         let moved = firewall::shut_out(survey, server);
         if !moved.is_empty() {
-            host.report("admitting the nodes' new addresses while this command runs");
+            host.report("admitting the other nodes while this command runs");
             ports::admit_members(host, survey, server, &moved).await?;
         }
         Ok(!moved.is_empty())

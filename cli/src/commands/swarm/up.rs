@@ -98,7 +98,7 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
             &stored,
             text(m, "context"),
             &plan.urls(),
-            &plan.down_urls(),
+            &plan.stale_urls(),
             &plan.gateway().destination,
         )?;
         plan.print();
@@ -224,12 +224,12 @@ async fn phase<T>(state: &str, work: impl Future<Output = Result<T>>) -> Result<
     Err(Exit(code, format!("\n{message}\n{state}")).into())
 }
 
-/// Reuses a context that points to one of `urls`, or moves this command's own off one of `down_urls`. It never replaces another.
+/// Reuses a context that points to one of `urls`, or moves this command's own off one of `stale_urls`. It never replaces another.
 fn choose_context(
     stored: &[Context],
     requested: Option<&str>,
     urls: &[String],
-    down_urls: &[String],
+    stale_urls: &[String],
     gateway: &Destination,
 ) -> Result<Context> {
     let find = |name: &str| stored.iter().find(|context| context.name == name);
@@ -237,7 +237,7 @@ fn choose_context(
         .iter()
         .filter(|context| {
             urls.contains(&context.host)
-                || (context.description == DESCRIPTION && down_urls.contains(&context.host))
+                || (context.description == DESCRIPTION && stale_urls.contains(&context.host))
         })
         .filter(|context| requested.is_none_or(|name| context.name == name));
     if let Some(context) = usable.min_by_key(|context| (!context.name.starts_with(CONTEXT), &context.name)) {

@@ -47,7 +47,7 @@ fn warning(facts: &Facts, text: &str) -> Option<Finding> {
             return None;
         }
         FORWARD_FIX
-    } else if text.contains("forwarding is disabled") {
+    } else if text.ends_with("forwarding is disabled") {
         "set net.ipv4.ip_forward = 1 in /etc/sysctl.d, and run `sysctl --system`"
     } else {
         &format!("see `shoal status` and `{}`", log_command(facts))

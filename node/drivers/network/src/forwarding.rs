@@ -4,6 +4,7 @@ mod foreign;
 mod legacy;
 mod routers;
 
+use std::collections::BTreeSet;
 use std::fs;
 
 use shoal_node_os::netns::in_engine;
@@ -45,6 +46,18 @@ pub fn is_enabled(v6: bool) -> Result<bool> {
     let file = file(v6);
     let text = in_engine(|| fs::read_to_string(file)).map_err(|e| Error::io(format!("read {file}"), e))?;
     Ok(text.trim() != "0")
+}
+
+/// The interfaces of default routes that do not forward IPv4. That may be deliberate, so it is only reported.
+pub fn disabled_uplinks() -> BTreeSet<String> {
+    let read = |file: &str| in_engine(|| fs::read_to_string(file)).unwrap_or_default();
+    let is_off = |name: &&str| read(&format!("/proc/sys/net/ipv4/conf/{name}/forwarding")).trim() == "0";
+    let routes = read("/proc/thread-self/net/route");
+    let uplinks = routes.lines().filter_map(|line| {
+        let (name, rest) = line.split_once('\t')?;
+        rest.starts_with("00000000").then_some(name)
+    });
+    uplinks.filter(is_off).map(String::from).collect()
 }
 
 /// Whether the host's IP rules see what stays on a bridge, too.

@@ -146,8 +146,7 @@ impl Monitor {
     }
 }
 
-const REMEDY: &str =
-    "check that firewalls let the port pass in both directions, and run `shoal network doctor`";
+const REMEDY: &str = "check that firewalls let the port pass in both directions (`shoal swarm up` opens the hosts' own), and run `shoal network doctor`";
 
 /// Returns up to `count` keys after the cursor, wrapping around, and advances it.
 fn rotate<V>(all: &BTreeMap<Path, V>, cursor: &mut Option<Path>, count: usize) -> Vec<Path> {

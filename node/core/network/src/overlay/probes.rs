@@ -9,7 +9,6 @@ use super::paths::Path;
 use super::plan::{OverlayPlan, Segment};
 use super::tunnel;
 use shoal_raft_objects::NodeId;
-use shoal_raft_objects::network::ENCRYPTED_PATH_BLOCKED;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
@@ -47,7 +46,7 @@ impl Probe {
     pub fn finding(&self, outcome: Outcome, path_works: bool) -> Option<String> {
         let Probe { name, port, mtu, .. } = self;
         let purpose = if self.path.encrypted {
-            ENCRYPTED_PATH_BLOCKED
+            "for encrypted traffic"
         } else {
             "for overlay traffic"
         };

@@ -49,7 +49,7 @@ pub fn changes(survey: &Survey, chosen: &[Ipv4Addr], report: &mut Report) -> Vec
     survey.servers.iter().zip(chosen).map(change).collect()
 }
 
-/// The addresses of the named members of its cluster that the rules of an earlier command keep from `server`.
+/// The addresses of the named members of its cluster that no rule of ours admits to the firewall of `server`.
 pub fn shut_out(survey: &Survey, server: &Server) -> Vec<Ipv4Addr> {
     let managers = |one: &Server| -> BTreeSet<String> {
         let known = one
@@ -69,7 +69,7 @@ pub fn shut_out(survey: &Survey, server: &Server) -> Vec<Ipv4Addr> {
         .iter()
         .filter(|other| other.name != server.name && !managers(other).is_disjoint(&own))
         .filter_map(|other| addresses::of_member(survey, other))
-        .filter(|address| !open_to.is_empty() && !open_to.contains(address))
+        .filter(|address| server.facts.firewall.is_some() && !open_to.contains(address))
         .collect()
 }
 

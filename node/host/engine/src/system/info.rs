@@ -212,6 +212,13 @@ impl System {
         out.extend(self.backing_fs.warning().map(|text| format!("WARNING: {text}")));
         if !shoal_node_drivers_network::forwarding::is_enabled(false).unwrap_or(false) {
             out.push("WARNING: IPv4 forwarding is disabled".into());
+        } else {
+            for name in shoal_node_drivers_network::forwarding::disabled_uplinks() {
+                out.push(format!(
+                    "WARNING: IPv4 forwarding is disabled on {name}, so published ports do not work there: run \
+                     `sysctl -w net/ipv4/conf/{name}/forwarding=1` on that host, and correct its network configuration"
+                ));
+            }
         }
         if let Some(chain) = self.networks.foreign_drop() {
             out.push(format!("WARNING: chain {chain} of the host's firewall drops forwarded traffic: containers may be unable to reach other hosts"));

@@ -217,6 +217,9 @@ fn a_host_keeps_its_ssh_port_resolver_and_saved_firewall() {
         );
     }
 
+    servers.on(1, "echo 0 >/proc/sys/net/ipv4/conf/eth0/forwarding");
+    await_status("net/ipv4/conf/eth0/forwarding=1");
+
     servers.on(1, "nft add table inet mine; nft list ruleset >/etc/nftables.conf");
     let status = await_status("will load at boot");
     servers.on(
@@ -228,4 +231,27 @@ fn a_host_keeps_its_ssh_port_resolver_and_saved_firewall() {
         "unshare --net sh -ec 'nft -f /etc/nftables.conf; nft list tables'",
     );
     assert_eq!(loaded, "table inet shoal-user\ntable inet mine");
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_later_firewall_and_another_login_are_taken_over() {
+    let servers = rent(Provider::Generic, 3);
+    servers.shoal("swarm up host1 host2 host3");
+    let harden =
+        "iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT; iptables -A INPUT -i lo -j ACCEPT
+        iptables -A INPUT -p tcp --dport 22 -j ACCEPT; iptables -P INPUT DROP";
+    for script in [harden, "systemctl restart shoald"] {
+        for number in 1..=3 {
+            servers.on(number, script);
+        }
+    }
+    let output = servers.shoal("swarm up admin@host1 admin@host2 admin@host3");
+    assert!(output.contains("waiting for a leader"), "{output}");
+    let contexts = servers.shoal("context ls");
+    assert!(
+        contexts.contains("ssh://admin@host") && !contexts.contains("ssh://host"),
+        "{contexts}"
+    );
+    servers.shoal("node ls");
 }
