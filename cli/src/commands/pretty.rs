@@ -1,10 +1,12 @@
 //! `inspect --pretty`: an object as titled rows.
 
 mod docker;
+mod values;
+
+pub use values::{cpus, plain, size};
 
 use crate::commands::container::inspect;
-use crate::format::{align_to, binary_size};
-use crate::json::JsonExt;
+use crate::format::align_to;
 use crate::leaf::Session;
 use crate::parse::{on, text};
 use crate::stand_in::is_docker;
@@ -57,23 +59,4 @@ pub fn summary(object: &Json, rows: &[Row]) -> String {
         }
     }
     align_to(0, &lines)
-}
-
-pub fn plain(value: &Json) -> String {
-    match value {
-        Json::String(string) => string.clone(),
-        Json::Object(map) => {
-            let pairs: Vec<String> = map.iter().map(|(k, v)| format!("{k}={}", v.text())).collect();
-            pairs.join("\n")
-        }
-        other => other.to_string(),
-    }
-}
-
-pub fn cpus(nano_cpus: &Json) -> String {
-    (nano_cpus.number() / 1e9).to_string()
-}
-
-pub fn size(bytes: &Json) -> String {
-    binary_size(bytes.number())
 }

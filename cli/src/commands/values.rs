@@ -135,6 +135,15 @@ pub fn mount(spec: &str) -> Result<Json> {
     Ok(mount)
 }
 
+/// Keeps the last `NAME=VALUE` of each name.
+pub fn last_of_each_name(mut pairs: Vec<String>) -> Vec<String> {
+    let mut seen = std::collections::HashSet::new();
+    pairs.reverse();
+    pairs.retain(|pair| seen.insert(pair.split('=').next().map(str::to_owned)));
+    pairs.reverse();
+    pairs
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 //! `inspect --pretty` under the name `docker`, with the titles and spacing that scripts search for.
 
-use super::{cpus, plain, size};
+use super::values::{cpus, plain, size};
 use crate::format::{lower_title, since_now, times};
 use crate::json::JsonExt;
 use crate::leaf::Session;

@@ -1,8 +1,9 @@
 //! Executes a parsed template. gotmpl's own executor has no structs, methods or typed nil values.
 
+use super::parsed::{Dialect, Template};
 use super::types::Type;
 use super::value::Value;
-use super::{Dialect, Template, functions, methods, print};
+use super::{functions, methods, print};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gotmpl::parse::{BranchNode, Expr, ListNode, Node, Number, PipeNode, SmolStr, TemplateNode};
 

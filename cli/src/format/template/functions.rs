@@ -1,9 +1,10 @@
 //! The functions of Go's `text/template`, and those that Docker adds.
 
+use super::parsed::Dialect;
+use super::print;
 use super::types::Type;
 use super::value::Value;
-use super::{Dialect, print};
-use crate::format::lower_title;
+use crate::format::units::lower_title;
 use crate::json::JsonExt;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value as Json;

@@ -3,6 +3,7 @@
 mod execute;
 mod functions;
 mod methods;
+mod parsed;
 mod print;
 #[cfg(test)]
 mod tests;
@@ -13,27 +14,15 @@ use crate::exit::Exit;
 use crate::stand_in::is_docker;
 use anyhow::{Context, Result, ensure};
 use execute::execute;
-use gotmpl::parse::{DefineNode, Expr, ListNode, Node, Parser, PipeNode};
+use gotmpl::parse::{Expr, ListNode, Node, Parser, PipeNode};
+use parsed::Dialect;
+pub use parsed::Template;
 use serde_json::Value as Json;
 use types::Type;
 use value::{UnknownField, Value};
 
 /// Docker's prefix, also of errors at execution.
 const ERROR_PREFIX: &str = "template parsing error";
-
-/// Decides the cases in which Go's result differs from that of released versions of `shoal`.
-#[derive(Debug, Clone, Copy, PartialEq)]
-enum Dialect {
-    Docker,
-    /// Structs, times, durations, file modes and bytes print as they are in the JSON.
-    Shoal,
-}
-
-pub struct Template {
-    root: ListNode,
-    defined: Vec<DefineNode>,
-    dialect: Dialect,
-}
 
 /// Renders an object that has no Go type.
 pub fn render(source: &str, data: &Json) -> Result<String> {

@@ -1,7 +1,7 @@
 //! Go's `fmt` for typed values. The formatting of single strings and numbers is gotmpl's.
 
-use super::Dialect;
 use super::methods::string_method;
+use super::parsed::Dialect;
 use super::types::{Field, Type};
 use super::value::Value;
 use crate::json::JsonExt;

@@ -1,6 +1,6 @@
 //! A value in a template: JSON seen through a Go type, which supplies the field names and the zero values.
 
-use super::Dialect;
+use super::parsed::Dialect;
 use super::types::{EMBEDDED, Field, ROW_PLATFORM, Type};
 use crate::json::JsonExt;
 use anyhow::{Result, anyhow, bail};

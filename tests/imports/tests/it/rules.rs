@@ -139,8 +139,8 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
         &[
             ("cli/platform/src/", "the client also runs on macOS and Windows"),
             (
-                "cli/src/commands/image/archive.rs",
-                "a large archive that a user may look for: FILE.part until it is whole",
+                "cli/src/commands/container/cp/extract.rs",
+                "each copied file replaces the previous one when it is whole, without a sync for each",
             ),
             (
                 "node/host/seeding/src/",

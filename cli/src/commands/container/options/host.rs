@@ -1,7 +1,7 @@
 //! The members of the request's `HostConfig` whose options are more than a value.
 
 use super::devices;
-use crate::commands::values::{capability, extra_host, mount};
+use crate::commands::values::{capability, extra_host, last_of_each_name, mount};
 use crate::parse::{each_of, *};
 use crate::stand_in::is_docker;
 use anyhow::{Context, Result, anyhow, bail};
@@ -61,7 +61,7 @@ pub fn host_config(m: &ArgMatches, host: &mut Json) -> Result<()> {
             .with_context(|| format!("invalid --umask {mask:?}: use an octal number"))?
             .into();
     }
-    host["Ulimits"] = super::request::last_of_each_name(list(m, "ulimit"))
+    host["Ulimits"] = last_of_each_name(list(m, "ulimit"))
         .iter()
         .map(|limit| ulimit(limit))
         .collect::<Result<Json>>()?;

@@ -2,7 +2,7 @@
 
 use super::{args::OPTIONS, health::health, host::host_config, networks::endpoints, ports::expand};
 use crate::commands::options::apply;
-use crate::commands::values::absolute;
+use crate::commands::values::{absolute, last_of_each_name};
 use crate::parse::*;
 use crate::stand_in::is_docker;
 use anyhow::{Context, Result, bail};
@@ -131,15 +131,6 @@ pub fn env_files(m: &ArgMatches) -> Result<Vec<String>> {
 /// The files come first, so that `--env` wins.
 pub fn env_of(m: &ArgMatches) -> Result<Vec<String>> {
     Ok([env_files(m)?, env_flags(m)].concat())
-}
-
-/// Keeps the last `NAME=VALUE` of each name.
-pub fn last_of_each_name(mut pairs: Vec<String>) -> Vec<String> {
-    let mut seen = std::collections::HashSet::new();
-    pairs.reverse();
-    pairs.retain(|pair| seen.insert(pair.split('=').next().map(str::to_owned)));
-    pairs.reverse();
-    pairs
 }
 
 /// A relative source is relative to our own folder, not the daemon's.
