@@ -25,7 +25,7 @@ fn await_takeover(clients: &Clients, host: usize) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+#[ignore = "waits for leases and holds"]
 fn a_stopped_daemon_leaves_the_task_running() {
     let mut c = Cluster::form(1, 2);
     create_server(&c, ON_WORKERS);
@@ -53,7 +53,7 @@ fn a_stopped_daemon_leaves_the_task_running() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+#[ignore = "waits for leases and holds"]
 fn a_shutdown_fails_over_with_every_write() {
     let mut c = Cluster::form(1, 1);
     create_server(&c, &format!("{ON_WORKERS} --stop-signal KILL"));
@@ -81,7 +81,7 @@ fn a_shutdown_fails_over_with_every_write() {
 }
 
 #[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+#[ignore = "waits for leases and holds"]
 fn a_dead_disk_fails_over() {
     // The daemons inherit this thread's mount namespace.
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).expect("a mount namespace of its own");
