@@ -102,7 +102,7 @@ pub(crate) fn names(state: &State, task: &Task) -> Vec<VolumeName> {
     Replica::of(state, task).names()
 }
 
-/// Like [`names`], with the task's writable host paths also outside of a group.
+/// Like `names()`, with the task's writable host paths also outside of a group.
 pub(crate) fn names_and_paths(state: &State, task: &Task) -> Vec<VolumeName> {
     Replica::of(state, task).names_and_paths()
 }
