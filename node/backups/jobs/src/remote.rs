@@ -8,7 +8,7 @@ use http::Request;
 use serde::de::DeserializeOwned;
 use shoal_api_backend::{self as backend, BackupJobs, BoxStream, Bytes, ClusterNode, Engines};
 use shoal_api_http::Body;
-use shoal_api_types::backup::{FailureKind, Job, JobError, JobReport, Operation, Repository};
+use shoal_api_types::backup::{FailureKind, Job, JobError, JobReport, Operation};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -20,11 +20,8 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 #[async_trait]
 impl BackupJobs for Jobs {
     async fn serve(&self, job: Job) -> backend::Result<BoxStream<backend::Result<Bytes>>> {
-        if let Operation::ReadDump { snapshot } = &job.operation {
-            return self
-                .dump_on("", job.repository, snapshot)
-                .await
-                .map_err(api_error);
+        if matches!(job.operation, Operation::ReadDump { .. } | Operation::Read { .. }) {
+            return self.read_on("", job).await.map_err(api_error);
         }
         let jobs = self.clone();
         let work = async move { jobs.run(job).await }.boxed();
@@ -53,29 +50,13 @@ impl Jobs {
         result.map_err(|error| error.context(format!("node {}", node.name)))
     }
 
-    pub async fn dump_on(
-        &self,
-        node_id: &str,
-        repository: Repository,
-        snapshot: &str,
-    ) -> Result<BoxStream<backend::Result<Bytes>>> {
-        let dump = match self.other_node(node_id)? {
-            Some(node) => {
-                let operation = Operation::ReadDump {
-                    snapshot: snapshot.to_owned(),
-                };
-                self.post(
-                    &node,
-                    &Job {
-                        repository,
-                        operation,
-                    },
-                )
-                .await?
-            }
-            None => crate::dump::read(&self.session(&repository).await?, snapshot).await?,
+    /// Runs a job that responds with a stream.
+    pub async fn read_on(&self, node_id: &str, job: Job) -> Result<BoxStream<backend::Result<Bytes>>> {
+        let pieces = match self.other_node(node_id)? {
+            Some(node) => self.post(&node, &job).await?,
+            None => self.read(job).await?,
         };
-        Ok(Box::pin(dump.map_err(api_error)))
+        Ok(Box::pin(pieces.map_err(api_error)))
     }
 
     /// None for this node.

@@ -21,15 +21,7 @@ pub fn is_full(error: &Error) -> bool {
 impl VolumeTable {
     /// The free space of the volumes' file system beyond the reserve; 0 if it is short of inodes. Blocks.
     pub fn spare_bytes(&self) -> Result<u64> {
-        let disk = measure(self.driver().root())?;
-        if disk.f_favail < (disk.f_files / RESERVE_DIVISOR).min(RESERVE_INODES_MAX) {
-            return Ok(0);
-        }
-        let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX);
-        Ok(disk
-            .f_bavail
-            .saturating_mul(disk.f_frsize)
-            .saturating_sub(reserve))
+        spare_at(self.driver().root())
     }
 
     pub(crate) fn check_spare(&self, bytes: u64) -> Result<()> {
@@ -44,6 +36,19 @@ impl VolumeTable {
             allowed: 0,
         }
     }
+}
+
+/// As [`VolumeTable::spare_bytes`], for the file system of `path`.
+pub(crate) fn spare_at(path: &Path) -> Result<u64> {
+    let disk = measure(path)?;
+    if disk.f_favail < (disk.f_files / RESERVE_DIVISOR).min(RESERVE_INODES_MAX) {
+        return Ok(0);
+    }
+    let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX);
+    Ok(disk
+        .f_bavail
+        .saturating_mul(disk.f_frsize)
+        .saturating_sub(reserve))
 }
 
 /// A directory with a quota reports that as its file system's size.

@@ -11,6 +11,7 @@ use shoal_api_backend::{Error, Result, ServiceActions};
 use shoal_api_types::swarm::{JobRun, RebalancePlan, RebalanceRequest, ServiceCommand, StackLockRequest};
 use shoal_node_core_cluster::orchestrator::{depends, rebalance, runs, stopping};
 use shoal_node_core_cluster::stack_locks;
+use shoal_node_core_cluster::volumes::restore_hold;
 use shoal_node_core_schedule as schedule;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{FeatureLevel, Refusal, Service, ServiceSpec, Write};
@@ -42,6 +43,8 @@ impl ServiceActions for Control {
         loop {
             let state = ledger.current().await?;
             let service = find_service(&state, id)?;
+            restore_hold::check_free(&service)
+                .map_err(|why| Error::conflict(format!("could not {verb} service {}: {why}", service.spec.name)))?;
             let next = stopping::request(&state, &service, command, ledger.now()).map_err(|why| {
                 Error::invalid(format!("could not {verb} service {}: {why}", service.spec.name))
             })?;

@@ -51,6 +51,12 @@ impl Swarm {
         Ok(Box::pin(ReceiverStream::new(stream)))
     }
 
+    /// The state in a backup.
+    pub async fn read_backup(key: &str, pieces: BoxStream<Result<Bytes>>) -> Result<shoal_raft_consensus::State> {
+        let input = StreamReader::new(pieces.map_err(std::io::Error::other));
+        backup::decode(input, &parse_key(key)?).await.map_err(Error::internal)
+    }
+
     /// Nothing is written before the whole backup has proved authentic.
     pub(super) async fn restore_cluster(&self, request: RestoreSwarm) -> Result<Restored> {
         let mut input = StreamReader::new(request.backup.map_err(std::io::Error::other));

@@ -8,6 +8,8 @@ use shoal_api_types::backup::Subject;
 use shoal_raft_objects::{CopyState, Node, NodeId, Task, Volume, VolumeUser, Write};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
+use shoal_node_core_host::data::host_path;
+use std::path::Path;
 use std::sync::Arc;
 
 /// The subject's services and its node may be gone.
@@ -18,6 +20,7 @@ pub struct Restore<'a> {
     volumes: &'a [String],
     /// A task for each member that still exists.
     members: Vec<Task>,
+    stops: bool,
 }
 
 impl<'a> Restore<'a> {
@@ -36,7 +39,13 @@ impl<'a> Restore<'a> {
             subject,
             volumes,
             members: subject.members.iter().filter_map(task).collect(),
+            stops: false,
         }
+    }
+
+    /// With `stops`, running tasks are no obstacle, because they will be stopped before the switch.
+    pub fn stopping(self, stops: bool) -> Self {
+        Self { stops, ..self }
     }
 
     /// The nodes that can take the volumes, best first. If the replica's own node can, it is the only one.
@@ -142,10 +151,34 @@ impl<'a> Restore<'a> {
             }
             all.push(record);
         }
+        let mut followers = Vec::new();
+        let left = state.volumes().iter().filter(|copy| {
+            copy.state == CopyState::Current && copy.node.as_str() == self.subject.node_id && !self.volumes.contains(&copy.name)
+        });
+        for copy in left.filter(|copy| copy.node != *node || copy.missing) {
+            if self.covers(&copy.name) && copy.node != *node {
+                followers.extend(records::hand_over(state, (&copy.name, &copy.node), (&copy.name, node)));
+            } else if self.is_dispensable(&copy.name) {
+                all.push(changed(state, &copy.name, &copy.node, CopyState::Released));
+            }
+        }
         Ok(all
             .into_iter()
             .filter_map(|record| records::store(state, record))
+            .chain(followers)
             .collect())
+    }
+
+    /// Whether it is restored, also as a part of a folder.
+    fn covers(&self, name: &str) -> bool {
+        self.volumes.iter().any(|own| Path::new(name).starts_with(own))
+    }
+
+    /// Whether a task may create it anew: backups leave it out on purpose, or it only binds a restored folder.
+    fn is_dispensable(&self, name: &String) -> bool {
+        let mut mounts = self.members.iter().flat_map(|task| task.spec.mounts());
+        self.subject.excluded.contains(name)
+            || (!name.starts_with('/') && mounts.any(|mount| mount.source == *name && host_path(mount).is_some_and(|path| self.covers(path))))
     }
 
     /// Fails if a member will wait for data that the snapshot lacks and that is not on `node`.
@@ -154,7 +187,7 @@ impl<'a> Restore<'a> {
             .state
             .node(node)
             .map_or_else(Vec::new, |node| self.mounted(node));
-        names.retain(|name| !self.volumes.contains(name));
+        names.retain(|name| !self.covers(name) && !self.is_dispensable(name));
         let mut copies = names.iter().flat_map(|name| records::named(self.state, name));
         match copies.find(|copy| copy.state == CopyState::Current && copy.node != *node && self.is_own(copy))
         {
@@ -205,11 +238,12 @@ impl<'a> Restore<'a> {
             .filter(|task| occupies(task) && !is_on_lost_node(state, task) && except != Some(&task.node_id))
             .map(|task| format!(" {}=0", task.service.name))
             .collect();
-        match running.is_empty() {
+        match running.is_empty() || self.stops {
             true => Ok(()),
             false => Err(format!(
-                "it is running: stop it first with `shoal service scale{}`",
-                String::from_iter(running)
+                "it is running: stop it first with `shoal service scale{}`, or let `shoal data restore {}` do that",
+                String::from_iter(running),
+                self.subject.owner
             )),
         }
     }
@@ -242,11 +276,11 @@ fn is_live(copy: &Volume) -> bool {
 }
 
 /// The data of existing services that was on a removed node, each with its last user.
-pub fn lost(state: &State) -> impl Iterator<Item = (&str, &VolumeUser)> {
+pub fn lost(state: &State) -> impl Iterator<Item = (&Volume, &VolumeUser)> {
     let gone = state
         .volumes()
         .iter()
         .filter(|copy| copy.state == CopyState::Current && state.node(&copy.node).is_none());
-    gone.filter_map(|copy| Some((copy.name.as_str(), copy.last_user.as_ref()?)))
+    gone.filter_map(|copy| Some((&**copy, copy.last_user.as_ref()?)))
         .filter(|(_, user)| state.service_named(&user.service).is_some())
 }

@@ -4,12 +4,9 @@ use super::Standbys;
 use super::set::{self, Set};
 use crate::error::{Error, Result};
 use crate::table::{LOCAL, VolumeTable, error};
+use crate::versions::{Wanted, seconds};
 use shoal_node_drivers_volumes::Mark;
-use std::time::{SystemTime, UNIX_EPOCH};
-
-const UNTIL: &str = ".until";
-/// Leaves room for the time, and for the prefix that a volume's directory gets when it is removed.
-const STEM_CHARS_MAX: usize = 220;
+use std::path::Path;
 
 impl Standbys {
     /// Publishes the copies of `names` as volumes. Volumes in their way and the set's other copies are retired, and returned with
@@ -30,6 +27,33 @@ impl Standbys {
         set.publish(names)
     }
 
+    /// Shows the files, labels and options of whole copies, while no round changes them.
+    pub fn read<'a>(
+        &self,
+        set: &str,
+        names: impl Iterator<Item = &'a String>,
+        visit: impl Fn(&str, &Path, Wanted) -> Result<()>,
+    ) -> Result<()> {
+        let set = Set::open(&self.0, set)?;
+        let point = set.state.point.as_ref().filter(|point| !point.is_activated);
+        for name in names {
+            let copy = point.and_then(|point| point.volumes.get(name)).cloned();
+            let copy = copy.ok_or_else(|| {
+                Error::conflict(format!("this node has no complete standby copy of volume {name}"))
+            })?;
+            visit(
+                name,
+                &set.directory.join(name),
+                Wanted {
+                    labels: copy.labels,
+                    options: copy.options,
+                    ..Wanted::default()
+                },
+            )?;
+        }
+        Ok(())
+    }
+
     /// Discards a set, but keeps its whole copies as retired volumes, since they may be the only ones.
     pub fn set_aside(&self, set: &str) -> Result<Vec<String>> {
         let mut opened = Set::open(&self.0, set)?;
@@ -42,8 +66,7 @@ impl Standbys {
     /// Locks the volumes, and renames them to `NAME.untilSECONDS` unless a container runs with one. Skips those that are missing
     /// or arriving. Returns all retired volumes of these names.
     pub fn retire(&self, names: &[String]) -> Result<Vec<String>> {
-        let _turn = self.0.changing.blocking_lock();
-        self.0.retire(names)?;
+        self.0.keep(names, seconds(), "")?;
         Ok(names.iter().flat_map(|name| self.0.retired_as(name)).collect())
     }
 }
@@ -59,6 +82,7 @@ impl Set {
         }
         let table = self.table();
         let _turn = table.changing.blocking_lock();
+        let until = table.free_time(&Vec::from_iter(point.volumes.keys().cloned()), seconds());
         for (mut name, copy) in point.volumes.clone() {
             let (data, draft) = (
                 self.directory.join(&name),
@@ -69,10 +93,10 @@ impl Set {
             }
             let mark = (!live.contains(&name)).then(Mark::retired);
             match table.mark(&name) {
-                _ if mark.is_some() => name = table.retirement_name(&name),
+                _ if mark.is_some() => name = VolumeTable::retirement_name(&name, until),
                 // The owner was lost during a move to this node.
                 Some(Mark::Incoming(_)) => table.remove_locked(&name)?,
-                _ => table.retire(std::slice::from_ref(&name))?,
+                _ => table.keep_locked(std::slice::from_ref(&name), until, "")?,
             }
             table
                 .driver()
@@ -89,62 +113,4 @@ impl Set {
             .flat_map(|name| table.retired_as(name))
             .collect())
     }
-}
-
-impl VolumeTable {
-    /// The volumes that promotions have set aside, sorted by name. Reads no disk.
-    pub fn retired(&self) -> Vec<String> {
-        let names = self.driver().list().into_iter().map(|volume| volume.name);
-        names.filter(|name| self.is_retired(name)).collect()
-    }
-
-    pub(crate) fn is_retired(&self, name: &str) -> bool {
-        name.contains(UNTIL) && self.mark(name).is_some_and(|mark| mark.is_retired())
-    }
-
-    /// Oldest first.
-    pub fn retired_as(&self, name: &str) -> Vec<String> {
-        let (mut retired, stem) = (self.retired(), stem(name));
-        retired.retain(|kept| kept.starts_with(&stem));
-        retired
-    }
-
-    fn retirement_name(&self, name: &str) -> String {
-        let mut seconds = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
-        loop {
-            let kept = format!("{}{seconds}", stem(name));
-            match self.get(&kept) {
-                Ok(_) => seconds += 1,
-                Err(_) => return kept,
-            }
-        }
-    }
-
-    /// Needs the lock `changing`.
-    fn retire(&self, names: &[String]) -> Result<()> {
-        let is_present =
-            |name: &&String| self.stored(name).is_ok() && !matches!(self.mark(name), Some(Mark::Incoming(_)));
-        let names = Vec::from_iter(names.iter().filter(is_present));
-        for name in &names {
-            self.set_mark(name, Some(Mark::retired()))?;
-        }
-        names.iter().try_for_each(|name| self.check_idle(name))?;
-        for name in names {
-            let kept = self.retirement_name(name);
-            self.rename(name, &kept, self.get(name)?.labels)?;
-            tracing::warn!(
-                volume = name,
-                kept_as = kept,
-                "a promoted standby copy replaces a volume"
-            );
-        }
-        Ok(())
-    }
-}
-
-fn stem(name: &str) -> String {
-    format!("{name:.STEM_CHARS_MAX$}{UNTIL}")
 }

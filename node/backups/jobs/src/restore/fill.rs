@@ -1,0 +1,219 @@
+//! Fills the new copies of a restore from a snapshot, a standby's copy or a kept version.
+
+use super::read::{base_name, manifest};
+use super::{Handle, on_disk, patiently};
+use crate::Jobs;
+use crate::error::{Result, failed};
+use futures_util::TryStreamExt;
+use shoal_api_backend as backend;
+use shoal_api_types::backup::{FailureKind, Fill, JobError, Origin, Replace, Repository, snapshot_entry};
+use shoal_api_types::event::STACK;
+use shoal_node_core_cluster::keys;
+use shoal_node_drivers_restic::Session;
+use shoal_node_volumes::{ANONYMOUS, NewCopy, Wanted};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const BLOCK_BYTES: usize = 4096;
+
+impl Jobs {
+    /// Returns whether some copies wait until the data's users have stopped.
+    pub(super) async fn fill(
+        &self,
+        restoring: &Handle,
+        repository: &Repository,
+        fill: Fill,
+        has_stopped: bool,
+    ) -> Result<bool> {
+        let table = self.table().clone();
+        match fill.origin.clone() {
+            Origin::Snapshot(id) => {
+                let session = self.session(repository).await?;
+                return self.download(restoring, &session, &id, &fill, has_stopped).await;
+            }
+            Origin::Kept(until) => {
+                on_disk(restoring, move |restoring| {
+                    fill.names.iter().try_for_each(|(old, name)| {
+                        let (files, saved) = table.describe_kept(old, until)?;
+                        let wanted = wanted(&fill, name, saved);
+                        match fill.is_beside {
+                            true => restoring.add_copy(wanted, &files, fill.stops),
+                            false => restoring
+                                .add(
+                                    vec![Wanted {
+                                        kept: Some(until),
+                                        ..wanted
+                                    }],
+                                    fill.stops,
+                                )
+                                .map(drop),
+                        }
+                    })
+                })
+                .await?
+            }
+            Origin::Standby(set) => {
+                on_disk(restoring, move |restoring| {
+                    table
+                        .standbys()
+                        .read(&set, fill.names.keys(), |old, files, saved| {
+                            restoring.add_copy(wanted(&fill, &fill.names[old], saved), files, fill.stops)
+                        })
+                })
+                .await?
+            }
+        }
+        self.stoppable_users(restoring).await.map(|_| false)
+    }
+
+    async fn download(
+        &self,
+        restoring: &Handle,
+        session: &Session,
+        id: &str,
+        fill: &Fill,
+        has_stopped: bool,
+    ) -> Result<bool> {
+        let mut manifest = manifest(session, id).await?;
+        let (mut all, mut sources) = (Vec::new(), BTreeMap::new());
+        for (old, name) in &fill.names {
+            let lacks = || {
+                JobError::new(
+                    FailureKind::Config,
+                    format!("snapshot {id:.8} has no volume {old}"),
+                )
+            };
+            let saved = manifest.remove(old).ok_or_else(lacks)?;
+            let entry = match fill.path.as_str() {
+                "" => (saved.file && name.starts_with('/')).then(|| base_name(old).to_owned()),
+                path => Some(base_name(path).to_owned()),
+            };
+            let root = entry.is_none().then_some(saved.root);
+            sources.insert(name.clone(), (snapshot_entry(old), root));
+            all.push(wanted(
+                fill,
+                name,
+                Wanted {
+                    labels: saved.labels,
+                    options: saved.options,
+                    entry,
+                    ..Wanted::default()
+                },
+            ));
+        }
+        // Every refusal comes before the first download.
+        let (stops, bytes) = (fill.stops, fill.bytes);
+        let mut copies = on_disk(restoring, move |restoring| restoring.add(all, stops)).await?;
+        self.stoppable_users(restoring).await?;
+        if let Err(error) = on_disk(self.table(), move |table| table.expire_kept(bytes)).await {
+            tracing::warn!(%error, "could not remove the kept versions that expire");
+        }
+        let deferred: Vec<_> = copies
+            .extract_if(.., |copy| copy.is_deferred && !has_stopped)
+            .collect();
+        if fill.replace == Replace::Discard {
+            let mut sizes = BTreeMap::new();
+            for copy in &deferred {
+                let verified = verify(session, id, &sources[&copy.name].0).await;
+                sizes.insert(
+                    copy.name.clone(),
+                    verified.map_err(|error| error.context("could not verify the snapshot"))?,
+                );
+            }
+            on_disk(restoring, move |restoring| restoring.check_room(&sizes)).await?;
+        }
+        let prepared = copies.clone();
+        on_disk(restoring, move |restoring| {
+            patiently(|| restoring.prepare(&prepared))
+        })
+        .await?;
+        for copy in copies {
+            let Some((directory, root)) = sources.remove(&copy.name) else {
+                continue;
+            };
+            tokio::select! {
+                restored = session.restore(id, &directory, &fill.path, &copy.directory) => restored.map_err(|error| {
+                    match error.message.contains("no space left") || copy.spare_bytes() == Ok(0) {
+                        true => no_room(&copy, fill),
+                        false => error,
+                    }
+                })?,
+                // The only data may have used the reserve before.
+                () = disk_full(&copy), if fill.replace != Replace::Discard => return Err(no_room(&copy, fill)),
+            }
+            on_disk(restoring, move |restoring| {
+                let applied = root.map_or(Ok(()), |root| root.apply(&copy.directory));
+                applied.map_err(|error| {
+                    backend::Error::internal(failed("set a volume's owner and mode")(error))
+                })?;
+                restoring.filled(&copy)
+            })
+            .await?;
+        }
+        Ok(!deferred.is_empty())
+    }
+}
+
+/// `saved` has what the version says of the data.
+fn wanted(fill: &Fill, name: &str, mut saved: Wanted) -> Wanted {
+    // A plain prune would remove it.
+    saved.labels.remove(ANONYMOUS);
+    if let Some(stack) = &fill.stack {
+        if fill.is_beside {
+            // Compose offers to delete a volume whose hash is another's.
+            saved.labels.remove("com.docker.compose.config-hash");
+            for key in [STACK, "com.docker.compose.project"] {
+                if saved.labels.remove(key).is_some() && name != stack {
+                    saved.labels.insert(key.into(), stack.clone());
+                }
+            }
+        }
+        saved.labels = keys::volume_labels(name, saved.labels, &[stack.as_str()]);
+    }
+    let is_foreign = name.starts_with('/') && !fill.own_folders.iter().any(|own| own == name);
+    Wanted {
+        name: name.to_owned(),
+        path: if fill.is_beside {
+            String::new()
+        } else {
+            fill.path.clone()
+        },
+        replace: if is_foreign { Replace::Refuse } else { fill.replace },
+        ..saved
+    }
+}
+
+/// Reads all of a directory, which makes restic check each hash. Returns about the space that it needs without its holes.
+async fn verify(session: &Session, id: &str, directory: &str) -> Result<u64> {
+    let (mut archive, mut bytes) = (session.stream(id, directory).await?, 0);
+    while let Some(piece) = archive.try_next().await? {
+        let blocks = piece
+            .chunks(BLOCK_BYTES)
+            .filter(|block| block.iter().any(|byte| *byte != 0));
+        bytes += blocks.map(|block| block.len() as u64).sum::<u64>();
+    }
+    Ok(bytes)
+}
+
+/// A snapshot's size includes holes, so it cannot tell in advance whether a restore fits.
+async fn disk_full(copy: &NewCopy) {
+    loop {
+        tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
+        if copy.spare_bytes() == Ok(0) {
+            return;
+        }
+    }
+}
+
+fn no_room(copy: &NewCopy, fill: &Fill) -> JobError {
+    let mut message = format!(
+        "no space left for a new copy of {}, apart from the reserve for running containers: free some (`shoal data ls` lists the \
+         kept versions), or restore to another node with --node",
+        copy.name
+    );
+    if matches!(fill.replace, Replace::Keep | Replace::Expire) && fill.path.is_empty() {
+        message += "; `shoal data restore --discard-live` verifies the snapshot, and then deletes the live data first";
+    }
+    JobError::new(FailureKind::Other, message)
+}

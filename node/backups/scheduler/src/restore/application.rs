@@ -1,0 +1,336 @@
+//! Brings the rest of an application in line with its restored data, or says what remains to do.
+
+use super::choice::Choice;
+use super::meaning::{has, items};
+use super::switch::POLL_INTERVAL;
+use super::{Order, Outcome};
+use crate::Scheduler;
+use crate::progress::Progress;
+use shoal_api_backend::{Error, Result, Standbys, VolumeRecords};
+use shoal_api_types::Timestamp;
+use shoal_api_types::backup::{RestorePlan, RestoreStep, SourceKind};
+use shoal_api_types::event::STACK;
+use shoal_api_types::labels::{ServiceOptions, is_disposable};
+use shoal_api_types::swarm::PromoteRequest;
+use shoal_node_core_cluster::volumes::restore::{Restore, lost};
+use shoal_node_core_cluster::volumes::restore_hold;
+use shoal_raft_objects::Service;
+use shoal_raft_objects::standby::Phase;
+use shoal_raft_store::State;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+
+pub(super) fn services_of(state: &State, stack: &str) -> Vec<Arc<Service>> {
+    let is_own = |service: &&Arc<Service>| service.spec.labels.get(STACK).is_some_and(|own| own == stack);
+    state.services().iter().filter(is_own).cloned().collect()
+}
+
+/// The users of the data, and for a whole stack its other services too, which may have the replaced data in memory.
+pub(super) fn to_stop(
+    state: &State,
+    order: &Order,
+    plan: &RestorePlan,
+    progress: &Progress,
+) -> BTreeSet<String> {
+    let mut all = BTreeSet::new();
+    for step in plan.steps.iter().filter(|_| order.stops()) {
+        all.extend(restore_hold::users(state, step));
+        let anonymous = step
+            .subject
+            .skipped
+            .iter()
+            .filter(|what| what.starts_with("anonymous"));
+        for what in anonymous.filter(|_| step.subject.kind == SourceKind::Service) {
+            progress.report(
+                &step.name,
+                format!("WARNING: the {what} stays with the stopped task, as with any restart"),
+            );
+        }
+        if order.meaning.stack.is_some() && order.is_whole() && step.fill.path.is_empty() {
+            // Without this option, a restart would leave anonymous volumes behind.
+            let others = services_of(state, &step.subject.stack).into_iter();
+            let others = others.filter(|service| ServiceOptions::of(&service.spec.labels).compose);
+            all.extend(others.map(|service| service.spec.name.clone()));
+        }
+    }
+    all
+}
+
+impl Scheduler {
+    /// Names what the step's version lacks, and fails if a task will wait for that.
+    pub(super) fn check_step(
+        &self,
+        order: &Order,
+        step: &RestoreStep,
+        outcome: &mut Outcome,
+        progress: &Progress,
+    ) -> Result<()> {
+        let (subject, names) = (&step.subject, Vec::from_iter(step.fill.names.keys().cloned()));
+        if !order.is_whole() || !step.fill.path.is_empty() {
+            return Ok(());
+        }
+        let absent = items(subject).filter(|item| {
+            !names
+                .iter()
+                .any(|name| std::path::Path::new(item).starts_with(name))
+        });
+        let version = if step.target.is_empty() {
+            "version"
+        } else {
+            "snapshot"
+        };
+        for missing in absent.chain(&subject.skipped) {
+            progress.report(
+                &step.name,
+                format!("WARNING: {missing} is not in this {version}, and was not restored"),
+            );
+        }
+        let Some(state) = self.state()?.filter(|_| subject.kind == SourceKind::Service) else {
+            return Ok(());
+        };
+        outcome.started.extend(subject.members.iter().cloned());
+        Restore::new(&state, subject, &names)
+            .check_whole(&step.node_id.as_str().into())
+            .map_err(Error::conflict)
+    }
+
+    pub(super) async fn promote_all(
+        &self,
+        promotions: Vec<(String, PromoteRequest)>,
+        outcome: &mut Outcome,
+        progress: &Progress,
+    ) -> Result<()> {
+        for (service, request) in promotions {
+            let response = self.swarm.manager_control()?.promote(&service, request).await?;
+            let (status, deadline) = (response.standby, Instant::now() + START_TIMEOUT);
+            progress.report(
+                &status.replica,
+                format!("promoting the standby copy on {}", status.standby),
+            );
+            for warning in response.warnings {
+                progress.report(&status.replica, format!("WARNING: {warning}"));
+            }
+            loop {
+                let state = self.state()?.unwrap_or_default();
+                let record = state.standbys().get(&status.id.as_str().into());
+                match record.map(|record| {
+                    (
+                        record.phase,
+                        record.epoch > status.epoch
+                            && state
+                                .node(&record.owner)
+                                .is_some_and(|node| node.display_name() == status.standby),
+                    )
+                }) {
+                    Some((Phase::Copying, true)) => break,
+                    Some((Phase::Fencing(_) | Phase::Activating { .. }, _)) if Instant::now() < deadline => {
+                        sleep(POLL_INTERVAL).await
+                    }
+                    _ => {
+                        return Err(Error::system(format!(
+                            "the standby copy was not promoted: see `shoal service standby {service}`"
+                        )));
+                    }
+                }
+            }
+            outcome.restored.push(status.replica);
+            outcome.started.insert(service);
+        }
+        Ok(())
+    }
+
+    /// By replica, the data on removed nodes that the order's services still wait for. Gives up what was declared disposable.
+    pub(super) async fn still_lost(
+        &self,
+        order: &Order,
+        progress: &Progress,
+    ) -> Result<Vec<(String, String)>> {
+        let (state, mut all) = (self.state()?.unwrap_or_default(), Vec::new());
+        for (copy, user) in lost(&state).collect::<Vec<_>>() {
+            if !(order.is_all()
+                || (order.is_managed
+                    && order.is_whole()
+                    && order.meaning.stack.as_ref() == Some(&user.stack)))
+            {
+                continue;
+            }
+            let (volume, replica) = (&copy.name, format!("{}.{}", user.service, user.slot));
+            let is_expendable = |name: &String| {
+                state
+                    .service_named(name)
+                    .is_some_and(|service| is_disposable(&service.spec.labels))
+            };
+            if is_expendable(&user.service)
+                && copy
+                    .members
+                    .iter()
+                    .all(|member| !member.writes || is_expendable(&member.service))
+            {
+                self.swarm
+                    .manager_control()?
+                    .release_volume(volume, Some(copy.node.as_str()))
+                    .await?;
+                progress.report(&replica, format!("starts without {volume}, which is disposable"));
+                continue;
+            }
+            let why = format!(
+                "no snapshot has {volume}: to start without that data, run `shoal volume release {volume}`"
+            );
+            all.push((
+                replica,
+                self.former_backup_or(std::slice::from_ref(volume), why).await?,
+            ));
+        }
+        Ok(all)
+    }
+
+    /// Says which parts of the application may not fit the restored data.
+    pub(super) fn advise(
+        &self,
+        order: &Order,
+        chosen: &[Choice],
+        outcome: &Outcome,
+        progress: &Progress,
+    ) -> Result<()> {
+        let Some(oldest) = chosen
+            .iter()
+            .min_by_key(|choice| choice.time)
+            .filter(|choice| order.is_managed && choice.path.is_empty())
+        else {
+            return Ok(());
+        };
+        let (state, stack, name) = (
+            self.state()?.unwrap_or_default(),
+            &oldest.subject.stack,
+            &order.request.name,
+        );
+        let warn = |what: Vec<String>, advice: &str| {
+            if !what.is_empty() {
+                progress.report(
+                    name,
+                    format!("WARNING: {}", advice.replace("{}", &what.join(", "))),
+                );
+            }
+        };
+        if order.is_beside() {
+            let folders = chosen
+                .iter()
+                .flat_map(|choice| &choice.items)
+                .filter(|item| item.starts_with('/'));
+            warn(
+                folders.cloned().collect(),
+                "a second stack must mount the copy in the place of {}, which has the live data",
+            );
+            return Ok(());
+        }
+        let runs = BTreeSet::from_iter(
+            chosen
+                .iter()
+                .flat_map(|choice| &choice.backup)
+                .map(|backup| backup.snapshot.run()),
+        );
+        let names = chosen
+            .iter()
+            .filter(|_| runs.len() > 1)
+            .map(|choice| choice.name.clone());
+        warn(
+            names.collect(),
+            "the snapshots of {} are from different runs; --version RUN restores one",
+        );
+        let sets = order
+            .meaning
+            .sets
+            .iter()
+            .chain(&order.meaning.others)
+            .filter(|set| !stack.is_empty() && set.subject.stack == *stack);
+        let untouched = sets.filter(|set| {
+            items(&set.subject).next().is_some()
+                && !outcome.restored.contains(&set.name)
+                && !chosen
+                    .iter()
+                    .flat_map(|choice| &choice.items)
+                    .any(|item| has(&set.subject, item))
+        });
+        warn(
+            untouched.map(|set| set.name.clone()).collect(),
+            "the data of {} was not restored, and may be from another time",
+        );
+        let (jobs, servers): (Vec<_>, Vec<_>) = services_of(&state, stack)
+            .into_iter()
+            .partition(|service| service.spec.mode.is_job());
+        let running = servers
+            .iter()
+            .filter(|service| !service.stopped && !outcome.started.contains(&service.spec.name));
+        warn(
+            running.map(|service| service.spec.name.clone()).collect(),
+            "{} kept running: use `shoal service restart` on what caches the data",
+        );
+        let stopped = state
+            .services()
+            .iter()
+            .filter(|service| service.stopped && outcome.started.contains(&service.spec.name));
+        warn(
+            stopped.map(|service| service.spec.name.clone()).collect(),
+            "{} was stopped before, and stays stopped until `shoal service start`",
+        );
+        // As a migration that the restored schema lacks.
+        let later = jobs.iter().filter(|job| {
+            let mut tasks = state.tasks_of_service(&job.id);
+            job.schedule.is_none()
+                && tasks.any(|task| {
+                    shoal_node_core_cluster::is_over(task)
+                        && Timestamp::from_unix_nanos(task.meta.created_at.0.into()) > oldest.time
+                })
+        });
+        warn(
+            later.map(|job| job.spec.name.clone()).collect(),
+            "{} ran after this version: if the data needs that, repeat it with `shoal service run`",
+        );
+        if oldest.subject.kind == SourceKind::Container && !stack.is_empty() {
+            let advice = match order.meaning.sets.is_empty() {
+                true => "it has no containers here: start it with `docker compose up -d`".to_owned(),
+                false => format!(
+                    "containers that do not mount the data kept running: if they cache it, run `docker compose -p {stack} restart`"
+                ),
+            };
+            progress.report(name, advice);
+        }
+        Ok(())
+    }
+
+    pub(super) async fn await_started(
+        &self,
+        name: &str,
+        outcome: &mut Outcome,
+        progress: &Progress,
+    ) -> Result<()> {
+        let (deadline, mut is_reported) = (Instant::now() + START_TIMEOUT, false);
+        while outcome.not_started.is_empty() {
+            let state = self.state()?.unwrap_or_default();
+            let is_starting = |name: &&String| {
+                state
+                    .service_named(name)
+                    .is_some_and(|service| restore_hold::is_starting(&state, service))
+            };
+            let starting: Vec<String> = outcome.started.iter().filter(is_starting).cloned().collect();
+            if starting.is_empty() {
+                break;
+            } else if Instant::now() > deadline {
+                let late = starting.iter().map(|name| {
+                    format!(
+                        "{name} has not started with the restored data: see `shoal service explain {name}`"
+                    )
+                });
+                outcome.not_started.extend(late);
+            } else if !std::mem::replace(&mut is_reported, true) {
+                progress.report(name, format!("starting {}", starting.join(", ")));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,304 @@
+//! Chooses a version for each data set: a snapshot, a standby's copy or a kept one.
+
+use super::Order;
+use super::meaning::{Holder, has, items};
+use crate::Scheduler;
+use crate::progress::Progress;
+use crate::store::select;
+use shoal_api_backend::{Error, Result, Standbys};
+use shoal_api_types::Timestamp;
+use shoal_api_types::backup::{
+    KeptCopy, Origin, STANDBY_VERSION, Source, SourceKind, StoredSnapshot, Subject,
+};
+use shoal_api_types::swarm::PromoteRequest;
+use shoal_node_core_backup::restoring;
+use std::collections::BTreeSet;
+
+/// One version of one data set.
+pub(super) struct Choice {
+    pub name: String,
+    pub subject: Subject,
+    pub origin: Origin,
+    pub time: Timestamp,
+    /// The volumes and folders to take from it.
+    pub items: Vec<String>,
+    /// Only this part of its one item.
+    pub path: String,
+    /// The node that has a standby's or a kept copy, or that can read the snapshot.
+    pub node: String,
+    pub backup: Option<Backup>,
+}
+
+pub(super) struct Backup {
+    pub source: Source,
+    pub snapshot: StoredSnapshot,
+    pub latest: Option<StoredSnapshot>,
+}
+
+#[derive(Default)]
+pub(super) struct Choices {
+    pub chosen: Vec<Choice>,
+    /// By service. The live data is lost, so its node has to be fenced.
+    pub promotions: Vec<(String, PromoteRequest)>,
+    /// By name: why a set has no files to restore.
+    pub unavailable: Vec<(String, String)>,
+    pub failed: Vec<(String, Result<()>)>,
+}
+
+impl Scheduler {
+    /// The versions to restore.
+    pub(super) async fn choose(&self, order: &Order, progress: &Progress) -> Result<Choices> {
+        let mut choices = self
+            .versions(order, order.is_managed && order.is_whole(), progress)
+            .await?;
+        for Choice { name, backup, .. } in choices.chosen.extract_if(.., |choice| choice.items.is_empty()) {
+            let id = backup.map(|backup| backup.snapshot.id).unwrap_or_default();
+            let command = match order.is_managed {
+                true => format!("shoal data restore {name} --version {id:.8}"),
+                false => format!("shoal backup restore {name}"),
+            };
+            let why = format!(
+                "its backup is a dump: save it with `{command} -o FILE`, and load it with the database's own tool"
+            );
+            choices.unavailable.push((name, why));
+        }
+        if order.request.discard_live
+            && (!choices.promotions.is_empty() || choices.chosen.iter().any(|choice| choice.backup.is_none()))
+        {
+            return Err(Error::invalid(
+                "--discard-live is only for snapshots: omit it, or choose one with --version",
+            ));
+        }
+        Ok(choices)
+    }
+
+    /// A choice without items is a dump alone.
+    pub(super) async fn versions(
+        &self,
+        order: &Order,
+        may_promote: bool,
+        progress: &Progress,
+    ) -> Result<Choices> {
+        let (request, mut choices) = (&order.request, Choices::default());
+        let is_newest = request.version.is_empty() && request.at.is_none();
+        if let Some(until) = KeptCopy::parse_version(&request.version) {
+            choices.chosen = of_kept(
+                order,
+                self.kept_version(&request.name, &order.meaning, until).await?,
+            )?;
+        } else if request.version == STANDBY_VERSION {
+            self.of_standbys(order, may_promote, &mut choices).await?;
+            if choices.chosen.is_empty() && choices.promotions.is_empty() {
+                return Err(Error::not_found(format!(
+                    "{0} has no complete standby copy: see `shoal data ls {0}`",
+                    request.name
+                )));
+            }
+        } else {
+            self.of_snapshots(order, &mut choices, progress).await?;
+            if is_newest && may_promote && order.node.is_none() {
+                self.of_standbys(order, true, &mut choices).await?;
+            }
+            if order.meaning.sources.is_empty() && choices.promotions.is_empty() {
+                return Err(match select(Vec::new(), std::slice::from_ref(&request.name)) {
+                    Err(error) if !order.is_managed => error,
+                    _ => Error::not_found(format!(
+                        "{0:.128} is not backed up: `shoal data ls {0:.128}` lists what --version can choose",
+                        request.name
+                    )),
+                });
+            }
+        }
+        narrow(order, &mut choices)?;
+        Ok(choices)
+    }
+
+    /// Unless the request names it, a standby's copy is only chosen if the live data is lost and no snapshot is newer.
+    async fn of_standbys(&self, order: &Order, may_promote: bool, choices: &mut Choices) -> Result<()> {
+        let is_requested = order.request.version == STANDBY_VERSION;
+        let records: Vec<_> = self
+            .state()?
+            .unwrap_or_default()
+            .standbys()
+            .iter()
+            .cloned()
+            .collect();
+        for record in records {
+            let is_own = |subject: &Subject| record.members.contains(&(subject.owner.clone(), subject.slot));
+            let set = order.meaning.sets.iter().find(|set| is_own(&set.subject));
+            let whole = record
+                .copy
+                .iter()
+                .chain(&record.former)
+                .find_map(|copy| Some((&copy.node, copy.point.as_ref()?)));
+            let (Some(Holder { name, subject, .. }), Some((node, point))) = (set, whole) else {
+                continue;
+            };
+            let time = Timestamp::from_unix_nanos(point.taken_at.0.into());
+            let request = PromoteRequest {
+                slot: Some(subject.slot),
+                epoch: Some(record.epoch),
+                ..PromoteRequest::default()
+            };
+            let preview = PromoteRequest {
+                dry_run: true,
+                ..request.clone()
+            };
+            let is_lost = may_promote
+                && self
+                    .swarm
+                    .manager_control()?
+                    .promote(&subject.owner, preview)
+                    .await
+                    .is_ok_and(|preview| !preview.lossless);
+            // A standby has no host folders.
+            let is_better = |choice: &Choice| {
+                !choice.items.is_empty()
+                    && (choice.time > time || !choice.items.iter().all(|item| record.volumes.contains(item)))
+            };
+            if is_lost
+                && !choices
+                    .chosen
+                    .iter()
+                    .any(|choice| is_own(&choice.subject) && is_better(choice))
+            {
+                let is_other = |name: &String| {
+                    !order
+                        .meaning
+                        .subjects()
+                        .any(|(own, subject)| own == name && is_own(subject))
+                };
+                choices.chosen.retain(|choice| is_other(&choice.name));
+                choices.unavailable.retain(|(name, _)| is_other(name));
+                choices.promotions.push((subject.owner.clone(), request));
+            } else if is_requested {
+                choices.chosen.push(Choice {
+                    name: name.clone(),
+                    subject: subject.clone(),
+                    origin: Origin::Standby(record.id.to_string()),
+                    time,
+                    items: record.volumes.clone(),
+                    path: String::new(),
+                    node: node.to_string(),
+                    backup: None,
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn of_kept(order: &Order, mut copies: Vec<KeptCopy>) -> Result<Vec<Choice>> {
+    // A standby's copy may have been set aside in the same second as the live data, which is newer.
+    if copies.iter().any(|copy| !copy.reason.is_empty()) {
+        copies.retain(|copy| !copy.reason.is_empty());
+    }
+    let mut all: Vec<Choice> = Vec::new();
+    for copy in &copies {
+        // A set that is on another node has moved, unless that node has its own copy.
+        let may_own = |subject: &Subject| {
+            subject.node_id == copy.node_id
+                || (subject.kind == SourceKind::Service
+                    && !copies
+                        .iter()
+                        .any(|other| other.name == copy.name && other.node_id == subject.node_id))
+        };
+        let mut owners: Vec<_> = order
+            .meaning
+            .subjects()
+            .filter(|(_, subject)| has(subject, &copy.name) && may_own(subject))
+            .collect();
+        owners.sort_by_key(|(_, subject)| subject.node_id != copy.node_id);
+        let (name, subject) = match owners.first() {
+            Some((name, first))
+                if first.node_id != copy.node_id
+                    && owners.iter().any(|(_, other)| other.slot != first.slot) =>
+            {
+                return Err(Error::invalid(format!(
+                    "several replicas have a volume {}: name one, such as {name}",
+                    copy.name
+                )));
+            }
+            Some((name, subject)) => ((*name).clone(), (*subject).clone()),
+            None => (
+                copy.name.clone(),
+                Subject {
+                    kind: SourceKind::Container,
+                    stack: copy.stack.clone(),
+                    node_id: copy.node_id.clone(),
+                    ..Subject::default()
+                },
+            ),
+        };
+        match all
+            .iter_mut()
+            .find(|choice| choice.name == name && choice.subject == subject)
+        {
+            Some(choice) if choice.node != copy.node_id => {
+                return Err(Error::conflict(format!(
+                    "several nodes have this version of {name}: remove the unwanted one, such as with `shoal volume rm --force {}/{}`",
+                    copy.node, copy.location
+                )));
+            }
+            Some(choice) => choice.items.push(copy.name.clone()),
+            None => all.push(Choice {
+                name,
+                subject,
+                origin: Origin::Kept(copy.until),
+                time: Timestamp::from_unix(copy.until, 0),
+                items: vec![copy.name.clone()],
+                path: copy.path.clone(),
+                node: copy.node_id.clone(),
+                backup: None,
+            }),
+        }
+    }
+    Ok(all)
+}
+
+/// Leaves only the volume, folder or path that the request names.
+fn narrow(order: &Order, choices: &mut Choices) -> Result<()> {
+    let (request, meaning) = (&order.request, &order.meaning);
+    let saved = BTreeSet::from_iter(choices.chosen.iter().flat_map(|choice| choice.items.clone()));
+    let is_named = |item: &&String| saved.contains(*item) || !meaning.sources.is_empty();
+    let mut only = meaning
+        .item
+        .as_ref()
+        .filter(is_named)
+        .map(|item| (item.clone(), None));
+    if !request.path.is_empty() && !saved.is_empty() {
+        let candidates = only.map_or_else(|| Vec::from_iter(saved.iter().cloned()), |(item, _)| vec![item]);
+        let mounts: Vec<_> = meaning.sets.iter().flat_map(|set| set.mounts.clone()).collect();
+        let (item, rest) = restoring::locate(&request.path, &candidates, &mounts).map_err(Error::invalid)?;
+        only = Some((item, Some(rest)));
+    }
+    let Some((item, path)) = only.filter(|_| !saved.is_empty()) else {
+        return Ok(());
+    };
+    choices.chosen.retain(|choice| choice.items.contains(&item));
+    choices
+        .chosen
+        .dedup_by(|a, b| a.subject.node_id == b.subject.node_id);
+    let needs = |name: &String| {
+        meaning
+            .subjects()
+            .any(|(own, subject)| own == name && items(subject).any(|other| *other == item))
+    };
+    choices.unavailable.retain(|(name, _)| needs(name));
+    choices.failed.retain(|(name, _)| needs(name));
+    match &mut choices.chosen[..] {
+        [] => Err(Error::not_found(format!(
+            "this version does not have {item}: see `shoal data ls {}`",
+            request.name
+        ))),
+        [choice] => {
+            choice.items = vec![item];
+            choice.path = path.unwrap_or(std::mem::take(&mut choice.path));
+            Ok(())
+        }
+        [first, ..] => Err(Error::invalid(format!(
+            "several nodes have {item}: name one replica or container, such as {}",
+            first.name
+        ))),
+    }
+}

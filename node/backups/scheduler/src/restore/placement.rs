@@ -1,0 +1,230 @@
+//! Chooses the node of a restore, and the names that its data gets there.
+
+use super::Order;
+use super::choice::Choice;
+use super::meaning::{has, items};
+use crate::Scheduler;
+use crate::progress::Progress;
+use shoal_api_backend::{ClusterNode, Error, Result};
+use shoal_api_types::backup::{RestorePlan, RestoreStep, SourceKind};
+use shoal_node_core_backup::restoring;
+use shoal_node_core_cluster::volumes::records;
+use shoal_node_core_cluster::volumes::restore::Restore;
+use shoal_raft_objects::{CopyState, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A node, and the names that the version's items get there.
+type Destination = (ClusterNode, BTreeMap<String, String>);
+
+impl Scheduler {
+    /// Best first. Refuses if the services would keep running on, or start again with, their old data.
+    pub(super) async fn destinations(
+        &self,
+        order: &Order,
+        choice: &Choice,
+        plan: &RestorePlan,
+        progress: &Progress,
+    ) -> Result<Vec<Destination>> {
+        let (subject, state) = (
+            &choice.subject,
+            self.state()?
+                .filter(|_| choice.subject.kind == SourceKind::Service),
+        );
+        let is_mounted = |item: &String| {
+            has(subject, item) || order.meaning.sets.iter().any(|set| has(&set.subject, item))
+        };
+        // A node has written the snapshot, so only the managers' records can tell which host paths it may fill.
+        let (wanted, strays): (Vec<String>, Vec<String>) = choice
+            .items
+            .iter()
+            .cloned()
+            .partition(|item| !item.starts_with('/') || choice.backup.is_none() || is_mounted(item));
+        let is_active = choice.backup.as_ref().is_some_and(|backup| backup.source.active) && order.is_whole();
+        if wanted.is_empty()
+            || (is_active && items(subject).next().is_some() && !wanted.iter().any(is_mounted))
+        {
+            return Err(Error::conflict(format!(
+                "the snapshot has {}, but {} now mounts {}: change its mounts first",
+                choice.items.join(", "),
+                subject.owner,
+                Vec::from_iter(items(subject).cloned()).join(", ")
+            )));
+        }
+        for path in strays {
+            progress.report(
+                &choice.name,
+                format!("WARNING: {path} is no longer mounted, and is not restored: --as fetches it"),
+            );
+        }
+        let Some(state) = state else {
+            let node = self.node_of_containers(order, choice, &wanted).await?;
+            return Ok(vec![(
+                node,
+                wanted.into_iter().map(|item| (item.clone(), item)).collect(),
+            )]);
+        };
+        let (restore, nodes) = (
+            Restore::new(&state, subject, &wanted).stopping(order.stops()),
+            self.nodes(),
+        );
+        let fixed = fixed_node(order, choice)?.map(NodeId::from);
+        let suitable = restore
+            .nodes(fixed.as_ref())
+            .map_err(Error::conflict)?
+            .into_iter();
+        let mut all: Vec<Destination> = suitable
+            .filter_map(|node| {
+                Some((
+                    nodes.iter().find(|known| known.id == node.id.as_str())?.clone(),
+                    restore.names(node),
+                ))
+            })
+            .collect();
+        // The records do not show the plan's earlier steps yet. What was on one node stays together, and the rest spreads.
+        let is_neighbour = |step: &RestoreStep| step.subject.node_id == subject.node_id;
+        all.retain(|(node, names)| {
+            let mut sharing = plan.steps.iter().filter(|step| {
+                step.fill
+                    .names
+                    .values()
+                    .any(|name| names.values().any(|own| own == name))
+            });
+            sharing.all(|step| is_neighbour(step) == (step.node_id == node.id))
+        });
+        all.sort_by_key(|(node, _)| {
+            let planned = || plan.steps.iter().filter(|step| step.node_id == node.id);
+            (
+                !planned().any(is_neighbour),
+                planned().filter(|_| node.name != subject.node).count(),
+            )
+        });
+        let is_alive = nodes.iter().any(|node| node.id == subject.node_id && !node.down);
+        match all.first() {
+            Some((node, _))
+                if order.is_managed && is_alive && restore.check_whole(&node.id.as_str().into()).is_err() =>
+            {
+                Err(Error::conflict(format!(
+                    "this version has only {}, and {} lacks the rest of the data: move the service there first, or use --as",
+                    wanted.join(", "),
+                    node.name
+                )))
+            }
+            _ => Ok(all),
+        }
+    }
+
+    async fn node_of_containers(
+        &self,
+        order: &Order,
+        choice: &Choice,
+        wanted: &[String],
+    ) -> Result<ClusterNode> {
+        let subject = &choice.subject;
+        if let Some(backup) = &choice.backup
+            && let Ok(Some(present)) = self.wanted(&backup.source).await
+        {
+            if present.container.is_some() && !order.stops() {
+                return Err(Error::conflict(format!(
+                    "it is running: stop it first with `docker stop {}`, or let `shoal data restore {}` do that",
+                    subject.members.join(" "),
+                    choice.name
+                )));
+            }
+            if order.node.as_ref().is_some_and(|node| node.id != subject.node_id) {
+                return Err(Error::conflict(format!(
+                    "container {} is on {}: omit --node, or remove the container first",
+                    subject.owner, subject.node
+                )));
+            }
+        }
+        let node = self.nearest_node(order, choice)?;
+        // A container's node reports its folders itself.
+        let is_unconfirmed = !subject.node_id.is_empty()
+            && node.id != subject.node_id
+            && order.node.is_none()
+            && !self.swarm.is_single_host();
+        let folders: Vec<_> = wanted
+            .iter()
+            .filter(|item| item.starts_with('/'))
+            .cloned()
+            .collect();
+        match is_unconfirmed && !folders.is_empty() {
+            true => Err(Error::conflict(format!(
+                "{} was on {}, which is gone: choose the host that gets it with --node",
+                folders.join(", "),
+                subject.node
+            ))),
+            false => Ok(node),
+        }
+    }
+
+    fn nearest_node(&self, order: &Order, choice: &Choice) -> Result<ClusterNode> {
+        let (subject, fixed) = (&choice.subject, fixed_node(order, choice)?);
+        let nodes = self
+            .nodes()
+            .into_iter()
+            .filter(|node| fixed.is_none_or(|id| id == node.id));
+        match nodes.min_by_key(|node| (node.id != subject.node_id, node.down, node.name != subject.node)) {
+            Some(node) if node.down => Err(Error::conflict(format!(
+                "node {} is down: choose another with --node",
+                node.name
+            ))),
+            found => found.ok_or_else(|| Error::conflict("the node of the data is no longer in the cluster")),
+        }
+    }
+
+    pub(super) fn beside(
+        &self,
+        order: &Order,
+        choice: &Choice,
+        is_alone: bool,
+        plan: &RestorePlan,
+    ) -> Result<Destination> {
+        let (node, state) = (
+            self.nearest_node(order, choice)?,
+            self.state()?.unwrap_or_default(),
+        );
+        let planned = plan.steps.iter().filter(|step| step.node_id == node.id);
+        let mut taken: BTreeSet<_> = planned
+            .flat_map(|step| {
+                step.fill.names.iter().filter(move |(item, _)| {
+                    step.subject.node_id != choice.subject.node_id || !choice.items.contains(item)
+                })
+            })
+            .map(|(_, name)| name.clone())
+            .collect();
+        let mut names = BTreeMap::new();
+        for item in &choice.items {
+            let name = restoring::name_beside(&order.request, &choice.subject.stack, item, is_alone);
+            if name == *item || records::named(&state, &name).any(|copy| copy.state == CopyState::Current) {
+                return Err(Error::conflict(format!(
+                    "{name} is the data of a service: choose another name for --as, or remove that volume first"
+                )));
+            }
+            if !taken.insert(name.clone()) {
+                return Err(Error::conflict(format!(
+                    "two volumes or folders would become {name}: restore {item} by its own name"
+                )));
+            }
+            names.insert(item.clone(), name);
+        }
+        Ok((node, names))
+    }
+}
+
+/// The id of the only node that can take the version, if there is no choice.
+fn fixed_node<'a>(order: &'a Order, choice: &'a Choice) -> Result<Option<&'a str>> {
+    let requested = order.node.as_ref().map(|node| node.id.as_str());
+    let is_partial = !choice.path.is_empty() && !order.is_beside();
+    match &choice.backup {
+        Some(_) if is_partial => Ok(Some(&choice.subject.node_id)),
+        Some(_) => Ok(requested),
+        None if is_partial && choice.node != choice.subject.node_id => Err(Error::conflict(
+            "the data has left the node of this version: fetch it with -o",
+        )),
+        None if requested.is_some_and(|id| id != choice.node) => Err(Error::invalid(
+            "this version is restored on the node that has it: omit --node, and move the service afterwards",
+        )),
+        None => Ok(Some(&choice.node)),
+    }
+}

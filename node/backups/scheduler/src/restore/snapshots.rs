@@ -1,0 +1,184 @@
+//! Chooses each source's snapshot: the newest, that of a run, or the last one up to a time.
+
+use super::Order;
+use super::choice::{Backup, Choice, Choices};
+use crate::Scheduler;
+use crate::progress::Progress;
+use crate::turns::Work;
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::backup::{Origin, Source, StoredSnapshot};
+use shoal_node_backups_jobs::api_error;
+use shoal_node_core_backup::{records, restoring, retention};
+
+/// A source with its complete snapshots.
+struct Series {
+    source: Source,
+    snapshots: Vec<StoredSnapshot>,
+    latest: Option<StoredSnapshot>,
+    reader: String,
+}
+
+impl Scheduler {
+    pub(super) async fn of_snapshots(
+        &self,
+        order: &Order,
+        choices: &mut Choices,
+        progress: &Progress,
+    ) -> Result<()> {
+        let (request, meant) = (&order.request, &order.meaning.sources);
+        let version = Some(request.version.as_str()).filter(|version| !matches!(*version, "" | "latest"));
+        let needed = records::to_restore(
+            meant
+                .iter()
+                .filter(|source| !order.is_all() || source.awaits_restore)
+                .cloned()
+                .collect(),
+        );
+        // An earlier version may be in another target, or under a former name.
+        let searched = if version.is_some() || request.at.is_some() {
+            meant
+        } else {
+            &needed
+        };
+        let (mut all, mut errors) = (Vec::new(), Vec::new());
+        for source in searched {
+            match self.series(source).await {
+                Ok(series) => all.push(series),
+                Err(error) => errors.push((source, error)),
+            }
+        }
+        let every: Vec<&StoredSnapshot> = all.iter().flat_map(|series| &series.snapshots).collect();
+        let exact: Vec<_> = every
+            .iter()
+            .filter(|snapshot| version.is_some_and(|id| snapshot.id.starts_with(id)))
+            .collect();
+        // One snapshot stands for its run only if the name is a stack's.
+        let is_single = !exact.is_empty() && order.meaning.stack.is_none();
+        let run = match exact[..] {
+            [] => version,
+            [only] => only.run().filter(|_| !is_single),
+            _ => {
+                return Err(Error::invalid(format!(
+                    "several snapshots begin with {}: give more of the id",
+                    request.version
+                )));
+            }
+        };
+        let is_exact = |snapshot: &StoredSnapshot| exact.iter().any(|only| only.id == snapshot.id);
+        let mut found = Vec::new();
+        for series in &all {
+            let snapshot = match (version, request.at) {
+                (Some(_), _) => series
+                    .snapshots
+                    .iter()
+                    .rfind(|snapshot| is_exact(snapshot) || (run.is_some() && snapshot.run() == run)),
+                (None, Some(at)) => restoring::newest_at(&series.snapshots, &every, at),
+                (None, None) => series.latest.as_ref(),
+            };
+            let is_needed = needed
+                .iter()
+                .any(|source| records::share_data(source, &series.source));
+            found.extend(
+                snapshot
+                    .filter(|snapshot| is_needed || is_exact(snapshot))
+                    .map(|snapshot| (series, snapshot)),
+            );
+        }
+        if version.is_some() && found.is_empty() {
+            let (name, id) = (&request.name, &request.version);
+            let none = || {
+                Error::not_found(format!(
+                    "{name:.128} has no snapshot {id:.64}: see `shoal data ls {name:.128}`"
+                ))
+            };
+            return Err(errors.pop().map_or_else(none, |(_, error)| error));
+        }
+        found.sort_by_key(|(series, snapshot)| {
+            std::cmp::Reverse((is_exact(snapshot), !series.source.subject.dump, snapshot.time))
+        });
+        let is_chosen = |chosen: &[Choice], source: &Source| {
+            chosen
+                .iter()
+                .flat_map(|choice| &choice.backup)
+                .any(|backup| records::share_data(&backup.source, source))
+        };
+        for (series, snapshot) in found {
+            if !is_chosen(&choices.chosen, &series.source) {
+                choices.chosen.push(of_snapshot(series, snapshot));
+            }
+        }
+        choices.chosen.sort_by(|a, b| a.name.cmp(&b.name));
+        let lacking: Vec<_> = needed
+            .iter()
+            .filter(|source| !is_single && !is_chosen(&choices.chosen, source))
+            .collect();
+        for source in lacking {
+            let name = source.name.clone();
+            if let Some((_, error)) = errors.iter().find(|(other, _)| records::is_same(other, source)) {
+                choices.failed.push((name, Err(error.clone())));
+            } else if source.last.is_none() {
+                let why = self
+                    .former_backup_or(&source.subject.volumes, format!("{name} has no backup"))
+                    .await?;
+                choices.unavailable.push((name, why));
+            } else {
+                let why = format!(
+                    "it has no snapshot of that run or time: see `shoal data ls {name}`, and choose by --at, or restore the others by their names"
+                );
+                choices.failed.push((name, Err(Error::not_found(why))));
+            }
+        }
+        for source in records::one_for_each_data_set(meant.clone()) {
+            if !is_single && !source.active && !needed.iter().any(|other| records::share_data(other, &source))
+            {
+                progress.report(
+                    &source.name,
+                    "skipped, because it is inactive: restore it by name if you need it",
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn series(&self, source: &Source) -> Result<Series> {
+        let _turn = self.turns.take(source, Work::List).await;
+        let (source, target) = self.reload(source).await?;
+        let (listed, reader) = self.list(&target, &source).await.map_err(api_error)?;
+        let snapshots = retention::good(&source, &listed).cloned().collect();
+        let latest = retention::choose(&source, &target, &listed, "").ok().cloned();
+        Ok(Series {
+            source,
+            snapshots,
+            latest,
+            reader,
+        })
+    }
+
+    /// Names the backup that `volumes` have under an earlier name, or else returns `why`.
+    pub(super) async fn former_backup_or(&self, volumes: &[String], why: String) -> Result<String> {
+        let all = self.stored_sources().await?;
+        Ok(records::former_holder(&all, volumes).map_or(why, |old| {
+            format!(
+                "its data was backed up under another name: run `shoal backup restore {}/{}`",
+                old.target, old.name
+            )
+        }))
+    }
+}
+
+fn of_snapshot(series: &Series, snapshot: &StoredSnapshot) -> Choice {
+    Choice {
+        name: series.source.name.clone(),
+        subject: series.source.subject.clone(),
+        origin: Origin::Snapshot(snapshot.id.clone()),
+        time: snapshot.time,
+        items: [snapshot.volumes.clone(), snapshot.folders()].concat(),
+        path: String::new(),
+        node: series.reader.clone(),
+        backup: Some(Backup {
+            source: series.source.clone(),
+            snapshot: snapshot.clone(),
+            latest: series.latest.clone(),
+        }),
+    }
+}

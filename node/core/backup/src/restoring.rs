@@ -1,0 +1,219 @@
+//! What a restore's request means: which snapshots, which file, and which names beside the live data.
+
+use crate::sets::Mount;
+use shoal_api_types::Timestamp;
+use shoal_api_types::backup::{RestoreData, StoredSnapshot};
+use std::path::{Component, Path};
+
+/// Refuses options that exclude each other.
+pub fn check(request: &RestoreData) -> Result<(), &'static str> {
+    let is_plain = |path: &str| {
+        Path::new(path)
+            .components()
+            .all(|part| part != Component::ParentDir)
+    };
+    let bare = RestoreData {
+        name: request.name.clone(),
+        cancel: true,
+        dry_run: request.dry_run,
+        ..RestoreData::default()
+    };
+    Err(match request {
+        _ if request.name.is_empty() => {
+            "name a stack, service, container, volume or host folder: see `shoal data ls`"
+        }
+        _ if request.cancel && *request != bare => "--cancel takes only a name",
+        _ if request.at.is_some() && !request.version.is_empty() => "give either --at or --version",
+        _ if !is_plain(&request.path) || !is_plain(&request.as_name) => "a path must not contain ..",
+        _ if !request.path.is_empty() && !(request.as_name.is_empty() && request.node.is_empty()) => {
+            "a single path is restored into the live data, without --as and --node: fetch it with -o instead"
+        }
+        _ if request.discard_live && !(request.as_name.is_empty() && request.path.is_empty()) => {
+            "--discard-live replaces whole volumes and folders, and cannot be used with --as or a path"
+        }
+        _ => return Ok(()),
+    })
+}
+
+/// The command that repeats the request.
+pub fn command(request: &RestoreData) -> String {
+    let at = request.at.map(|at| at.to_string()).unwrap_or_default();
+    let mut command = "shoal data restore".to_owned();
+    let parts = [
+        ("", &request.name),
+        ("", &request.path),
+        ("--at ", &at),
+        ("--version ", &request.version),
+        ("--as ", &request.as_name),
+        ("--node ", &request.node),
+    ];
+    for (flag, value) in parts.into_iter().filter(|(_, value)| !value.is_empty()) {
+        command += &match value.chars().all(|c| c.is_alphanumeric() || "-_./:@".contains(c)) {
+            true => format!(" {flag}{value}"),
+            false => format!(" {flag}'{}'", value.replace('\'', "'\\''")),
+        };
+    }
+    command
+        + if request.discard_live {
+            " --discard-live"
+        } else {
+            ""
+        }
+}
+
+/// The newest of `own` up to the second of `at`. A run counts from its first snapshot among `all`, so that it is never split.
+pub fn newest_at<'a>(
+    own: &'a [StoredSnapshot],
+    all: &[&StoredSnapshot],
+    at: Timestamp,
+) -> Option<&'a StoredSnapshot> {
+    let early = all.iter().filter(|snapshot| snapshot.time.seconds <= at.seconds);
+    let runs: std::collections::BTreeSet<&str> = early.filter_map(|snapshot| snapshot.run()).collect();
+    let begun = own.iter().filter(|snapshot| {
+        snapshot.time.seconds <= at.seconds || snapshot.run().is_some_and(|run| runs.contains(run))
+    });
+    begun.max_by_key(|snapshot| snapshot.time)
+}
+
+/// The one of `items` that has `path`, and the rest of the path in it.
+pub fn locate(path: &str, items: &[String], mounts: &[Mount]) -> Result<(String, String), String> {
+    let path = Path::new(path);
+    let path = path.strip_prefix(".").unwrap_or(path);
+    let in_item = |location: &Path| {
+        let mut found = items
+            .iter()
+            .filter_map(|item| Some((item.clone(), location.strip_prefix(item).ok()?)));
+        found.next().map(|(item, rest)| {
+            (
+                item,
+                rest.components()
+                    .collect::<std::path::PathBuf>()
+                    .display()
+                    .to_string(),
+            )
+        })
+    };
+    let mounted = || {
+        mounts
+            .iter()
+            .filter(|mount| !mount.path.is_empty() && path.starts_with(&mount.path))
+    };
+    let deepest = mounted().map(|mount| mount.path.len()).max();
+    let mut found: Vec<_> = mounted()
+        .filter(|mount| Some(mount.path.len()) == deepest)
+        .filter_map(|mount| in_item(&Path::new(&mount.item).join(path.strip_prefix(&mount.path).ok()?)))
+        .collect();
+    if deepest.is_none() {
+        found.extend(in_item(path).or_else(|| match items {
+            [only] => in_item(&Path::new(only).join(path.strip_prefix("/").unwrap_or(path))),
+            _ => None,
+        }));
+    }
+    found.sort();
+    found.dedup();
+    match found.pop() {
+        Some(only) if found.is_empty() => Ok(only),
+        _ => Err(format!(
+            "could not tell which saved volume or folder has {}: begin the path with one of {}",
+            path.display(),
+            items.join(", ")
+        )),
+    }
+}
+
+/// The name that `--as` gives a volume or folder of `stack`. `is_alone` if the request has nothing else.
+pub fn name_beside(request: &RestoreData, stack: &str, item: &str, is_alone: bool) -> String {
+    let (new, base) = (
+        request.as_name.trim_end_matches('/'),
+        item.rsplit('/').next().unwrap_or(item),
+    );
+    if request.name == item || (is_alone && new.starts_with('/')) {
+        return new.to_owned();
+    } else if new.starts_with('/') {
+        return format!("{new}/{base}");
+    }
+    let own = item.strip_prefix(&format!("{stack}_")).unwrap_or(base);
+    format!(
+        "{new}_{}",
+        own.replace(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c), "-")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_api_types::backup::run_tag;
+
+    #[test]
+    fn a_time_never_splits_a_run() {
+        let snapshot = |seconds, run| StoredSnapshot {
+            time: Timestamp::from_unix(seconds, 5),
+            tags: vec![run_tag(run)],
+            ..Default::default()
+        };
+        let (db, files) = (
+            [snapshot(10, "a"), snapshot(50, "b")],
+            [snapshot(20, "a"), snapshot(60, "b")],
+        );
+        let all: Vec<_> = db.iter().chain(&files).collect();
+        let runs = [9, 10, 49, 50]
+            .map(|at| newest_at(&files, &all, Timestamp::from_unix(at, 0)).and_then(StoredSnapshot::run));
+        assert_eq!(runs, [None, Some("a"), Some("a"), Some("b")]);
+    }
+
+    #[test]
+    fn a_path_is_found_by_mount_host_or_volume() {
+        let items = ["shop_db", "/srv/up"].map(String::from);
+        let mounts = [
+            ("shop_db", "/data"),
+            ("/srv/up/a", "/data/up"),
+            ("cache", "/data/cache"),
+            ("shop_db", "/x"),
+            ("/srv/up", "/x"),
+        ]
+        .map(|(item, path)| Mount {
+            item: item.into(),
+            path: path.into(),
+            writes: true,
+        });
+        for (path, expected) in [
+            ("/data/f", "shop_db f"),
+            ("/data/up/b//c/", "/srv/up a/b/c"),
+            ("/srv/up/f", "/srv/up f"),
+            ("./shop_db/f", "shop_db f"),
+            ("/data", "shop_db "),
+            ("/data/cache/f", ""),
+            ("/x/f", ""),
+            ("f", ""),
+        ] {
+            let found = locate(path, &items, &mounts).map(|(item, rest)| format!("{item} {rest}"));
+            assert_eq!(found.unwrap_or_default(), expected, "{path}");
+        }
+        assert_eq!(locate("a/f", &items[..1], &mounts).unwrap().1, "a/f");
+    }
+
+    #[test]
+    fn copies_beside_get_the_names_of_a_second_stack() {
+        for (name, as_name, item, expected) in [
+            ("shop", "old", "shop_data", "old_data"),
+            ("shop_data", "old", "shop_data", "old"),
+            ("shop", "old", "/srv/pg data", "old_pg-data"),
+            ("shop", "/old/", "/srv/pg", "/old/pg"),
+        ] {
+            let request = RestoreData {
+                name: name.into(),
+                as_name: as_name.into(),
+                ..Default::default()
+            };
+            assert_eq!(name_beside(&request, "shop", item, false), expected);
+            assert!(
+                check(&request).is_ok()
+                    && check(&RestoreData {
+                        discard_live: true,
+                        ..request
+                    })
+                    .is_err()
+            );
+        }
+    }
+}

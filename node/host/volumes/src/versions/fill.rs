@@ -1,0 +1,352 @@
+//! The new copies of a restore, up to the switch.
+
+use super::hash;
+use super::journal::{Item, Journal, Phase, Restoring};
+use super::spot::{self, shown};
+use crate::data::{archive_error, open};
+use crate::error::{Error, Result, io};
+use crate::space::spare_at;
+use crate::table::{VolumeTable, error};
+use shoal_api_backend::Class;
+use shoal_api_types::backup::Replace;
+use shoal_node_drivers_archive as archive;
+use shoal_node_drivers_volumes::Volumes as Driver;
+use shoal_node_os::{file, tree};
+use std::collections::BTreeMap;
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// A volume or host path that a restore gives other contents.
+#[derive(Clone, Default)]
+pub struct Wanted {
+    pub name: String,
+    /// The part of it; empty for all.
+    pub path: String,
+    /// An existing volume keeps its own labels and options.
+    pub labels: BTreeMap<String, String>,
+    pub options: BTreeMap<String, String>,
+    pub replace: Replace,
+    /// The new data is this entry of the directory that is filled.
+    pub entry: Option<String>,
+    /// The new data is the kept copy with this time, and nothing is filled.
+    pub kept: Option<i64>,
+}
+
+/// A copy that is not filled yet.
+#[derive(Clone)]
+pub struct NewCopy {
+    pub name: String,
+    pub directory: PathBuf,
+    /// It may only be filled after [`Restoring::lock`], once its users have stopped.
+    pub is_deferred: bool,
+}
+
+impl NewCopy {
+    /// The free space beyond the reserve of its file system.
+    pub fn spare_bytes(&self) -> Result<u64> {
+        // The directory itself would report a volume's size limit.
+        spare_at(existing(self.directory.parent().unwrap_or(&self.directory)))
+    }
+}
+
+impl Restoring {
+    /// Adds all or none. Data that the restore has already, also as a part of a folder, is not added again.
+    pub fn add(&self, wanted: Vec<Wanted>, stops: bool) -> Result<Vec<NewCopy>> {
+        let mut journal = self.journal()?;
+        if journal.phase >= Phase::Switching {
+            return Ok(Vec::new());
+        }
+        let names: Vec<String> = wanted.iter().map(|wanted| wanted.name.clone()).collect();
+        let mut covered = Vec::new();
+        for wanted in wanted {
+            if journal
+                .items
+                .iter()
+                .any(|item| contains(&item.name, &wanted.name))
+            {
+                continue;
+            }
+            if !stops {
+                self.table.check_unused(&wanted.name)?;
+            }
+            covered.extend(
+                journal
+                    .items
+                    .extract_if(.., |item| contains(&wanted.name, &item.name)),
+            );
+            journal.items.push(self.item(wanted)?);
+        }
+        journal.stops = stops;
+        self.supersede(&mut journal)?;
+        self.save(&mut journal)?;
+        self.delete_copies(&covered)?;
+        let open = journal
+            .items
+            .into_iter()
+            .filter(|item| !item.is_filled && names.contains(&item.name));
+        Ok(open
+            .map(|item| NewCopy {
+                name: item.name,
+                directory: item.work,
+                is_deferred: item.is_deferred,
+            })
+            .collect())
+    }
+
+    fn item(&self, wanted: Wanted) -> Result<Item> {
+        let (table, name) = (&self.table, &wanted.name);
+        let (spot, base) = (
+            table.spot(name, &wanted.path)?,
+            format!("{}-{}", self.id, hash(name)),
+        );
+        let work = match &spot {
+            Some(spot) => spot.shelf.join(format!("new-{base}")),
+            None => {
+                Driver::check_name(name).map_err(error)?;
+                table.journals_directory().join(base)
+            }
+        };
+        let returning = wanted
+            .kept
+            .map(|until| table.kept_copy(name, until))
+            .transpose()?;
+        let (labels, options) = match table.get(name) {
+            Ok(old) => (old.labels, old.options),
+            Err(_) => (wanted.labels, wanted.options),
+        };
+        let item = Item {
+            new: match (&returning, &wanted.entry) {
+                (Some(copy), _) => table.files_of(copy),
+                (None, Some(entry)) => work.join(entry),
+                (None, None) => work.clone(),
+            },
+            // A running container could redirect the writes into an exposed shelf.
+            is_deferred: wanted.replace == Replace::Discard
+                || (spot.as_ref().is_some_and(|spot| spot.is_exposed)
+                    && !table.running_with(name).is_empty()),
+            is_filled: returning.is_some(),
+            is_cleared: false,
+            name: wanted.name,
+            path: wanted.path,
+            replace: wanted.replace,
+            spot,
+            labels,
+            options,
+            work,
+            returning,
+        };
+        table.check_replaceable(&item)?;
+        Ok(item)
+    }
+
+    /// Takes over from the unfinished restores of the same data, with their locks and stopped containers.
+    fn supersede(&self, journal: &mut Journal) -> Result<()> {
+        let names = journal.names();
+        let overlaps = |item: &Item| names.iter().any(|name| contains(name, &item.name));
+        for mut old in self.table.journals()? {
+            if old.id == self.id || old.phase == Phase::Done || !old.items.iter().any(overlaps) {
+                continue;
+            }
+            let other = self
+                .table
+                .restoring(Some(old.id))
+                .ok()
+                .filter(|_| old.phase != Phase::Switching);
+            let other = other.ok_or_else(|| {
+                Error::conflict("another restore of this data is under way: wait for it, or end it with `shoal data restore NAME --cancel`")
+            })?;
+            if old.phase > journal.phase {
+                journal.phase = old.phase;
+            }
+            journal.stopped.extend(old.stopped.iter().cloned());
+            self.save(journal)?;
+            let taken: Vec<_> = old.items.extract_if(.., |item| overlaps(item)).collect();
+            old.is_superseded = true;
+            match old.items.is_empty() {
+                true => other.forget()?,
+                false => other.save(&mut old)?,
+            }
+            other.delete_copies(&taken)?;
+        }
+        Ok(())
+    }
+
+    /// Refuses unless copies of these sizes fit once the live data is deleted.
+    pub fn check_room(&self, sizes: &BTreeMap<String, u64>) -> Result<()> {
+        let mut disks = BTreeMap::new();
+        for item in self.journal()?.items {
+            let Some(bytes) = sizes.get(&item.name) else {
+                continue;
+            };
+            let live = item
+                .spot
+                .map_or_else(|| self.table.path(&item.name), |spot| spot.live);
+            let place = existing(&item.work);
+            let device = place.metadata().map_err(io("examine", place.display()))?.dev();
+            let (needed, room) = disks.entry(device).or_insert((0, spare_at(place)?));
+            *needed += bytes;
+            *room += match live.symlink_metadata() {
+                Ok(found) if found.is_dir() => tree::size(open(&live)?).map_err(Error::internal)?,
+                found => found.map_or(0, |found| found.len()),
+            };
+        }
+        match disks
+            .into_values()
+            .find(|(needed, room): &(u64, u64)| needed > room)
+        {
+            Some((needed, room)) => Err(Error::conflict(format!(
+                "no space left: the snapshot needs {} MiB, and {} MiB would be free without the live data: free some, or use --node",
+                needed >> 20,
+                room >> 20
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes the copies' directories, empty. Deletes the live data of those that are to discard it.
+    pub fn prepare(&self, copies: &[NewCopy]) -> Result<()> {
+        let (table, mut journal) = (&self.table, self.journal()?);
+        let mut items = journal.items.clone();
+        items.retain(|item| copies.iter().any(|copy| copy.name == item.name));
+        for item in items.iter().filter(|item| item.is_deferred) {
+            table.check_untouched(item)?;
+        }
+        for item in items {
+            let failed = || io("make room for", shown(&item.name, &item.path));
+            spot::delete(&item.work).map_err(failed())?;
+            if item.replace == Replace::Discard {
+                journal.phase = Phase::Discarded;
+                self.save(&mut journal)?;
+                tracing::warn!(volume = item.name, "discarding live data for a restore");
+                if let Some(spot) = &item.spot {
+                    spot.delete().map_err(failed())?;
+                } else if table.get(&item.name).is_ok() {
+                    // Without an event it counts as missing, so no backup or standby copy follows it.
+                    table.driver().remove_to(&item.name, &item.work).map_err(error)?;
+                    spot::delete(&item.work).map_err(failed())?;
+                }
+                // Some file systems free the blocks only with their next commit.
+                file::sync_file_system(existing(&item.work)).map_err(failed())?;
+            }
+            match &item.spot {
+                Some(spot) => spot
+                    .make_shelf()
+                    .and_then(|()| spot::make_private(&item.work))
+                    .map_err(failed())?,
+                None => table
+                    .driver()
+                    .create_outside(&item.name, item.options.clone(), &item.work)
+                    .map_err(error)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the copy durable.
+    pub fn filled(&self, copy: &NewCopy) -> Result<()> {
+        let mut journal = self.journal()?;
+        for item in journal.items.iter_mut().filter(|item| item.name == copy.name) {
+            if !spot::exists(&item.new).map_err(io("examine", item.new.display()))? {
+                return Err(Error::not_found(format!(
+                    "this version has no {}",
+                    shown(&item.name, &item.path)
+                )));
+            }
+            file::sync_file_system(&item.work).map_err(io("sync", item.work.display()))?;
+            item.is_filled = true;
+        }
+        self.save(&mut journal)
+    }
+
+    /// Adds a copy of a directory on this node, and fills it.
+    pub fn add_copy(&self, wanted: Wanted, source: &Path, stops: bool) -> Result<()> {
+        if source.is_symlink() || !source.is_dir() {
+            return Err(Error::invalid("this version is a single file: fetch it with -o"));
+        }
+        let copies = self.add(vec![wanted], stops)?;
+        self.prepare(&copies)?;
+        for copy in &copies {
+            let (top, target) = (open(source)?, open(&copy.directory)?);
+            std::thread::scope(|scope| {
+                let (reader, writer) = std::io::pipe().map_err(io("create", "a pipe"))?;
+                let write = move || archive::backup(top.as_fd(), BTreeMap::new(), writer).map(drop);
+                let thread = std::thread::Builder::new().name("archive".into());
+                let writer = thread
+                    .spawn_scoped(scope, write)
+                    .map_err(io("start a thread", "for an archive"))?;
+                archive::restore(target.as_fd(), self.table.within_spare(reader)).map_err(archive_error)?;
+                writer
+                    .join()
+                    .map_err(|_| Error::system("the copy has failed"))?
+                    .map_err(archive_error)
+            })?;
+            self.filled(copy)?;
+        }
+        Ok(())
+    }
+}
+
+impl VolumeTable {
+    /// The files of a kept copy, and its labels and options.
+    pub fn describe_kept(&self, name: &str, until: i64) -> Result<(PathBuf, Wanted)> {
+        let copy = self.kept_copy(name, until)?;
+        let (labels, options) = self
+            .get(&copy.location)
+            .map(|volume| (volume.labels, volume.options))
+            .unwrap_or_default();
+        Ok((
+            self.files_of(&copy),
+            Wanted {
+                labels,
+                options,
+                ..Wanted::default()
+            },
+        ))
+    }
+
+    pub(super) fn is_occupied(&self, item: &Item) -> Result<bool> {
+        match (&item.spot, self.stored(&item.name)) {
+            (Some(spot), _) => spot.has_files().map_err(io("examine", spot.live.display())),
+            (None, Err(error)) if error.class == Class::NotFound => Ok(false),
+            (None, found) => {
+                found?;
+                let exists = spot::exists(&self.path(&item.name)).map_err(io("examine", &item.name))?;
+                Ok(exists && self.has_files(&item.name)?)
+            }
+        }
+    }
+
+    fn check_replaceable(&self, item: &Item) -> Result<()> {
+        self.check_complete(&item.name)?;
+        match self.is_occupied(item)? && item.replace == Replace::Refuse {
+            true => Err(Error::conflict(format!(
+                "{} is not empty",
+                shown(&item.name, &item.path)
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    /// The last check before live data changes. The class `Unavailable` means that a backup or a copy is reading it.
+    pub(super) fn check_untouched(&self, item: &Item) -> Result<()> {
+        self.check_unused(&item.name)?;
+        self.check_replaceable(item)?;
+        if self.spot(&item.name, &item.path)? != item.spot {
+            return Err(Error::conflict(format!(
+                "{} was moved or mounted during the restore",
+                item.name
+            )));
+        }
+        self.check_not_pending(&item.name)
+            .map_err(|error| Error::unavailable(error.message))
+    }
+}
+
+fn contains(outer: &str, inner: &str) -> bool {
+    Path::new(inner).starts_with(outer)
+}
+
+pub(super) fn existing(path: &Path) -> &Path {
+    path.ancestors().find(|path| path.exists()).unwrap_or(path)
+}

@@ -1,0 +1,32 @@
+//! The versions of volumes and host folders that are not live: new copies that a restore fills, and replaced data.
+//!
+//! ```text
+//! volumes/NAME.untilTIME/          a kept volume, which is locked
+//! volumes/.kept/HASH.TIME.json     what a kept copy is, and when it expires; a volume needs none
+//! volumes/.restores/ID.json        a restore's journal
+//! volumes/.restores/ID-HASH/       a volume's new copy
+//! PARENT/.shoal-kept/              a folder's kept and new copies, on its own file system
+//! ```
+//! Everything blocks, apart from reading a kept copy.
+
+mod fill;
+mod journal;
+mod kept;
+mod spot;
+mod switch;
+
+pub use fill::{NewCopy, Wanted};
+pub use journal::Restoring;
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+pub(crate) fn seconds() -> i64 {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH);
+    elapsed.unwrap_or_default().as_secs() as i64
+}
+
+/// A path may be longer than a file's name.
+fn hash(name: &str) -> String {
+    let hash = shoal_raft_objects::held_volume(name, shoal_raft_objects::VolumeStorage::Local);
+    format!("{hash:016x}")
+}

@@ -1,0 +1,212 @@
+//! The place of data that is no whole volume, and the renames that empty and fill it.
+
+use crate::error::{Error, Result, io};
+use crate::table::VolumeTable;
+use serde::{Deserialize, Serialize};
+use shoal_api_types::backup::KEPT_DIRECTORY;
+use shoal_node_core_host::binds;
+use shoal_node_core_host::data::is_system_path;
+use shoal_node_os::{file, xattrs};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
+use std::path::{Component, Path, PathBuf};
+
+/// They stay where they are when a mount point's contents move.
+const FIXTURES: [&str; 2] = [KEPT_DIRECTORY, "lost+found"];
+
+/// A host folder or file, or a path in a folder or volume.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Spot {
+    /// Without symbolic links above it.
+    pub live: PathBuf,
+    /// The directory for its other versions.
+    pub shelf: PathBuf,
+    /// The folder is a mount point, so containers can reach the shelf.
+    pub is_exposed: bool,
+}
+
+impl VolumeTable {
+    /// `None` for a whole volume.
+    pub(super) fn spot(&self, name: &str, path: &str) -> Result<Option<Spot>> {
+        let is_folder = name.starts_with('/');
+        if !is_folder && path.is_empty() {
+            return Ok(None);
+        }
+        let refuse = |why: &str| Err(Error::conflict(format!("{} {why}", shown(name, path))));
+        let is_plain =
+            |part: Component<'_>| matches!(part, Component::Normal(part) if part != KEPT_DIRECTORY);
+        if !Path::new(name)
+            .components()
+            .skip(1)
+            .chain(Path::new(path).components())
+            .all(is_plain)
+        {
+            return refuse("is not a plain path");
+        }
+        if !is_folder && self.stored(name)?.options.contains_key("size") {
+            return refuse("is in a volume with a size limit: fetch it with -o");
+        }
+        let top = if is_folder {
+            PathBuf::from(name)
+        } else {
+            self.path(name)
+        };
+        let top = resolve(&top).map_err(io("find", name))?;
+        let data_root = resolve(self.directory().parent().unwrap_or(self.directory()))
+            .map_err(io("find", "the data root"))?;
+        let text = top.to_string_lossy();
+        if is_folder && (is_system_path(name) || is_system_path(&text) || data_root.starts_with(&top)) {
+            return refuse("belongs to the host's system, or contains the data root");
+        }
+        let live: PathBuf = top.join(path).components().collect();
+        let parent = live.parent().unwrap_or(&live);
+        if !path.is_empty() && parent.canonicalize().ok().as_deref() != Some(parent) {
+            return refuse("is in a directory that is missing or a symbolic link: restore that directory");
+        }
+        let mounts = file::read_text("/proc/self/mountinfo").map_err(io("read", "the mount table"))?;
+        let mount_of =
+            |path: &Path| binds::mounted_at(&mounts, &path.to_string_lossy()).map(|mount| mount.point);
+        let is_exposed = is_folder && mount_of(&top).as_deref() == Some(&*text);
+        let below = format!("{}/", live.to_string_lossy().replace(' ', "\\040"));
+        let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
+        if points.any(|point| point.starts_with(&below))
+            || mount_of(&live) != mount_of(&top)
+            || (is_exposed && !top.is_dir())
+        {
+            return refuse(
+                "has another file system mounted in it: unmount that, or restore beside it with --as",
+            );
+        }
+        let shelf = match (is_folder, is_exposed) {
+            (false, _) => self.notes_directory(),
+            (true, true) => top.join(KEPT_DIRECTORY),
+            (true, false) => top.with_file_name(KEPT_DIRECTORY),
+        };
+        Ok(Some(Spot {
+            live,
+            shelf,
+            is_exposed,
+        }))
+    }
+}
+
+impl Spot {
+    /// It cannot be renamed, so its entries move.
+    fn is_mount_point(&self) -> bool {
+        self.shelf.parent() == Some(self.live.as_path())
+    }
+
+    pub fn has_files(&self) -> io::Result<bool> {
+        match self.live.symlink_metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+            Ok(_) if self.is_mount_point() => Ok(!entries(&self.live)?.is_empty()),
+            Ok(found) if found.is_dir() => Ok(fs::read_dir(&self.live)?.next().is_some()),
+            found => found.map(|_| true),
+        }
+    }
+
+    pub fn make_shelf(&self) -> io::Result<()> {
+        fs::create_dir_all(self.shelf.parent().unwrap_or(&self.shelf))?;
+        make_private(&self.shelf)
+    }
+
+    /// May be repeated until something is installed.
+    pub fn move_to(&self, kept: &Path) -> io::Result<()> {
+        self.make_shelf()?;
+        if !self.is_mount_point() {
+            return file::rename(&self.live, kept);
+        }
+        make_private(kept)?;
+        move_entries(&self.live, kept)
+    }
+
+    pub fn delete(&self) -> io::Result<()> {
+        match self.is_mount_point() {
+            true => entries(&self.live)?.iter().try_for_each(|entry| delete(entry)),
+            false => delete(&self.live),
+        }
+    }
+
+    /// May be repeated while `new` exists.
+    pub fn install(&self, new: &Path) -> io::Result<()> {
+        if self.is_mount_point() {
+            make_private(new)?;
+            move_entries(new, &self.live)?;
+            return delete(new);
+        }
+        // Docker creates an empty directory for a bind mount whose file is missing.
+        let _ = fs::remove_dir(&self.live);
+        file::rename(new, &self.live)
+    }
+}
+
+pub(super) fn shown(name: &str, path: &str) -> String {
+    match (name.starts_with('/'), path) {
+        (true, "") => name.to_owned(),
+        (false, "") => format!("volume {name}"),
+        _ => format!("{name}/{path}"),
+    }
+}
+
+pub(super) fn exists(path: &Path) -> io::Result<bool> {
+    match path.symlink_metadata() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        found => found.map(|_| true),
+    }
+}
+
+/// Removes a tree or a file, and then its shelf if that is empty.
+pub(super) fn delete(path: &Path) -> io::Result<()> {
+    let shelf = path.parent().filter(|parent| parent.ends_with(KEPT_DIRECTORY));
+    if shelf.is_some_and(Path::is_symlink) {
+        return Err(ErrorKind::NotADirectory.into());
+    }
+    match path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
+        true => file::remove_directory(path)?,
+        false => file::remove(path)?,
+    }
+    if let Some(shelf) = shelf {
+        let _ = fs::remove_dir(shelf);
+    }
+    Ok(())
+}
+
+/// Accepts an existing directory, but no link to one.
+pub(super) fn make_private(path: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(_) if path.symlink_metadata().is_ok_and(|found| found.is_dir()) => Ok(()),
+        made => made.and_then(|()| file::sync_directory(path.parent().unwrap_or(path))),
+    }
+}
+
+/// Follows the links in the part that exists.
+fn resolve(path: &Path) -> io::Result<PathBuf> {
+    match (path.canonicalize(), path.parent().zip(path.file_name())) {
+        (Err(error), Some((parent, name))) if error.kind() == ErrorKind::NotFound => match path.read_link() {
+            Ok(target) => resolve(&parent.join(target)),
+            Err(_) => Ok(resolve(parent)?.join(name)),
+        },
+        (resolved, _) => resolved,
+    }
+}
+
+fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let all = fs::read_dir(directory)?.map(|entry| Ok(entry?.path()));
+    let mut all = all.collect::<io::Result<Vec<_>>>()?;
+    all.retain(|entry| !FIXTURES.iter().any(|name| entry.ends_with(name)));
+    Ok(all)
+}
+
+/// With the directory's own owner, mode and attributes.
+fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+    let (source, target) = (File::open(from)?, File::open(to)?);
+    let metadata = source.metadata()?;
+    fchown(&target, Some(metadata.uid()), Some(metadata.gid()))?;
+    xattrs::set(&target, &xattrs::all(&source)?)?;
+    target.set_permissions(metadata.permissions())?;
+    for entry in entries(from)? {
+        fs::rename(&entry, to.join(entry.file_name().unwrap_or_default()))?;
+    }
+    file::sync_directory(to).and_then(|()| file::sync_directory(from))
+}
