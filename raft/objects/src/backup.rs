@@ -3,7 +3,7 @@
 use crate::id::{BackupSourceId, BackupTargetId};
 use crate::meta::Meta;
 use serde::{Deserialize, Serialize};
-use shoal_api_types::backup::{PauseReason, S3Credentials, Secret, Source};
+use shoal_api_types::backup::{PauseReason, Policy, S3Credentials, Secret, Source};
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -18,6 +18,12 @@ pub struct BackupTarget {
     pub key: Secret,
     pub credentials: Option<S3Credentials>,
     pub append_only: bool,
+    /// It gets all data that names no target and is not disposable. Needs `FeatureLevel::V8` on all managers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub default: bool,
+    /// For the data that it gets as a default target.
+    #[serde(skip_serializing_if = "Policy::is_empty")]
+    pub policy: Policy,
     pub paused: Option<PauseReason>,
 }
 

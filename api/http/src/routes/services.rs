@@ -100,6 +100,7 @@ async fn update(
         rollback: params.get("rollback").to_owned(),
         keep_previous: params.flag("keepPrevious"),
         end_protection: params.flag("endProtection"),
+        hold_history: params.flag("holdHistory"),
     };
     Ok(reply::json(
         &api.swarm.control()?.update_service(&id, options, spec).await?,

@@ -1,6 +1,6 @@
 //! Sources: what is backed up, and how its last attempts ended. Raft and a target's catalog store [`Source`] as it is.
 
-use super::PauseReason;
+use super::{HeldPolicy, PauseReason};
 use crate::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -44,6 +44,15 @@ pub struct Source {
     pub check_failure: Option<Failure>,
     pub pruned_at: Option<Timestamp>,
     pub checked_at: Option<Timestamp>,
+    /// Oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub held: Vec<HeldPolicy>,
+    /// The last backup before each sharp loss of data, oldest first. These and earlier snapshots do not expire.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub shrunk: Vec<GoodBackup>,
+    /// `shoal backup run` has not finished with it, so a new leader backs it up.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub requested: bool,
 }
 
 /// Begins the repository of a source that awaits approval, which is never created. An earlier release would drop a field for
@@ -52,6 +61,13 @@ pub const UNAPPROVED: &str = "unapproved/";
 const OF_NODES: &str = "nodes/";
 
 impl Source {
+    /// The counts that its volumes must have reached. Forgetting a volume's identity accepts older data.
+    pub fn required_counts(&self) -> crate::transfer::BackupCounts {
+        let mut counts = self.last.as_ref().map(|last| last.counts.clone()).unwrap_or_default();
+        counts.retain(|name, _| self.identities.contains_key(name));
+        counts
+    }
+
     /// Whether it is a restricted worker's container that no admin has approved yet.
     pub fn awaits_approval(&self) -> bool {
         self.repository.starts_with(UNAPPROVED)
@@ -99,8 +115,20 @@ pub struct Subject {
     pub node_id: String,
     pub node: String,
     pub volumes: Vec<String>,
+    /// The host folders and files that are saved with the volumes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<String>,
+    /// The series keeps the scope with which 0.4.0 began it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub omits_folders: bool,
     /// The output of a command is saved instead of the volumes.
     pub dump: bool,
+    /// The output of a command is saved with the files.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub adds_dump: bool,
+    /// Volumes and host paths that the user has excluded or declared disposable.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub excluded: Vec<String>,
     /// Writable mounts that are not backed up, such as `bind mount /srv/files`.
     pub skipped: Vec<String>,
     /// The user has accepted that.
@@ -117,9 +145,13 @@ pub struct GoodBackup {
     /// When it began, by the scheduler's clock.
     pub time: Timestamp,
     pub bytes: u64,
+    /// 0 if it is unknown.
+    pub files: u64,
     pub added_bytes: u64,
     pub duration_ms: u64,
     pub frozen_ms: u64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub counts: crate::transfer::BackupCounts,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,6 @@
 //! Targets: the buckets and directories that hold backups.
 
+use super::Policy;
 use crate::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -39,6 +40,10 @@ pub struct AddTarget {
     pub credentials: Option<S3Credentials>,
     /// The target refuses deletion, so retention is not applied.
     pub append_only: bool,
+    /// It gets all data that names no target and is not disposable.
+    pub default: bool,
+    /// For the data that it gets as a default target.
+    pub policy: Policy,
 }
 
 /// Absent fields keep their values.
@@ -51,6 +56,9 @@ pub struct UpdateTarget {
     /// An empty region or CA certificate keeps the stored one.
     pub credentials: Option<S3Credentials>,
     pub append_only: Option<bool>,
+    pub default: Option<bool>,
+    /// An empty value keeps the stored one.
+    pub policy: Policy,
 }
 
 /// Why nothing is written to a target.
@@ -72,6 +80,9 @@ pub struct TargetSummary {
     #[serde(rename = "URL")]
     pub url: String,
     pub paused: Option<PauseReason>,
+    pub default: bool,
+    /// Empty unless it is a default target.
+    pub policy: Policy,
     pub append_only: bool,
     /// The replicas, groups and containers that have or get backups here.
     pub sources: usize,

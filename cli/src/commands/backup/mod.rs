@@ -3,7 +3,8 @@
 pub mod api;
 mod approve;
 mod credentials;
-mod jobs;
+mod history;
+pub mod jobs;
 pub mod ls;
 mod recover;
 mod target;
@@ -13,6 +14,7 @@ use crate::leaf::Leaf;
 pub fn leaves() -> Vec<Leaf> {
     let mut all = target::leaves();
     all.extend(jobs::leaves());
+    all.extend(history::leaves());
     all.extend([approve::leaf(), ls::leaf(), recover::leaf()]);
     all
 }

@@ -12,7 +12,7 @@ use clap::{Arg, ArgMatches};
 use http::Method;
 use serde_json::json;
 use shoal_api_client::{Body, query};
-use shoal_api_types::backup::{AddTarget, PauseReason, Secret, TargetSummary, UpdateTarget};
+use shoal_api_types::backup::{AddTarget, PauseReason, Policy, Secret, TargetSummary, UpdateTarget};
 use shoal_api_types::labels::{BACKUP, check_target_name};
 use std::path::Path;
 
@@ -25,9 +25,9 @@ recovered without it. A target that already has backups needs their key, and sta
 
 Examples:
   export AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=...
-  shoal backup target add --key-file recovery.key offsite s3://backups/production
+  shoal backup target add --default --key-file recovery.key offsite s3://backups/production
   shoal backup target add --key-file recovery.key nas /mnt/nas/shoal
-  shoal service update --label-add shoal.backup=offsite db";
+  shoal service update --label-add shoal.backup=offsite,nas db";
 
 const UPDATE_HELP: &str = "\
 --region and --cacert are stored with the credentials, so they also read and replace those.
@@ -35,11 +35,23 @@ The recovery key cannot be changed: add a new target instead.
 
 Examples:
   shoal backup target update --credentials-file new.env offsite
+  shoal backup target update --default --schedule '0 * * * *' --keep hourly=24,daily=30 offsite
   shoal backup target update --url /mnt/new-nas/shoal nas";
+
+const KEY_HELP: &str = "\
+The cluster has a copy of each recovery key. If you have lost yours, fetch it while the cluster still exists.
+
+Examples:
+  shoal backup target key --key-file recovery.key offsite";
 
 const RESUME_HELP: &str = "\
 A target is paused after a recovery, so that a rehearsal cannot write to production's backups or expire them.
 Resume it only if no other cluster uses it.";
+
+const COVERS_ALL: &str =
+    "The target gets all data that names no other and is not disposable. See: shoal data ls";
+const OLD_DAEMON: &str =
+    "the daemon has ignored --default: upgrade it, then run `shoal backup target update --default`";
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -58,7 +70,9 @@ pub fn leaves() -> Vec<Leaf> {
                         .arg(positional("url", "URL"))
                         .arg(key.required(true)),
                 )
+                .arg(default())
                 .arg(append_only())
+                .args(policy_args())
                 .after_help(ADD_HELP)
             },
             run: |s, m| Box::pin(add(s, m)),
@@ -76,7 +90,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["backup", "target", "update"],
             also: &[],
-            about: "Change the credentials or the address of a target",
+            about: "Change the credentials, the address or the settings of a target",
             args: |c| {
                 let from_env = switch(
                     "credentials-from-env",
@@ -85,10 +99,26 @@ pub fn leaves() -> Vec<Leaf> {
                 credentials::args(name(c, "NAME"))
                     .arg(from_env.conflicts_with("credentials-file"))
                     .arg(one("url", "string", "New address of the same backups"))
+                    .arg(default())
                     .arg(append_only())
+                    .args(policy_args())
                     .after_help(UPDATE_HELP)
             },
             run: |s, m| Box::pin(update(s, m)),
+        },
+        Leaf {
+            path: &["backup", "target", "key"],
+            also: &[],
+            about: "Save a target's recovery key to a file, or verify that file",
+            args: |c| {
+                let file = one(
+                    "key-file",
+                    "string",
+                    "File to create; one that exists is compared",
+                );
+                name(c, "NAME").arg(file.required(true)).after_help(KEY_HELP)
+            },
+            run: |s, m| Box::pin(save_key(s, m)),
         },
         Leaf {
             path: &["backup", "target", "rm"],
@@ -120,11 +150,46 @@ pub fn leaves() -> Vec<Leaf> {
     ]
 }
 
+fn default() -> Arg {
+    switch(
+        "default",
+        "Back up all data that names no target and lacks the label shoal.data=disposable; --default=false ends that",
+    )
+}
+
 fn append_only() -> Arg {
     switch(
         "append-only",
         "Never delete old backups, for a target that refuses deletion",
     )
+}
+
+fn policy_args() -> [Arg; 3] {
+    [
+        one(
+            "schedule",
+            "string",
+            "Cron expression or off, for the data that a default target covers (default \"0 3 * * *\")",
+        ),
+        one("timezone", "string", "Time zone of that schedule (default UTC)"),
+        one(
+            "keep",
+            "string",
+            "Backups to keep of that data: a number, all, or rules (default last=7,daily=7,weekly=4,monthly=6)",
+        ),
+    ]
+}
+
+fn policy(m: &ArgMatches) -> Result<Policy> {
+    let value = |id: &str| -> Result<String> {
+        ensure!(text(m, id) != Some(""), "--{id} is empty");
+        Ok(text(m, id).unwrap_or_default().to_owned())
+    };
+    Ok(Policy {
+        schedule: value("schedule")?,
+        timezone: value("timezone")?,
+        keep: value("keep")?,
+    })
 }
 
 fn optional_target() -> Arg {
@@ -144,8 +209,7 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
         required(m, "key-file")?,
     );
     let credentials = credentials::for_url(m, url)?;
-    // A link to a disk that is not mounted is no missing key.
-    if !Path::new(file).is_symlink() && !Path::new(file).try_exists().unwrap_or(true) {
+    if is_absent(file) {
         ensure!(
             api::targets(s).await?.iter().all(|target| target.name != name),
             "target {name} already exists: change it with `shoal backup target update`"
@@ -161,10 +225,13 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
         url: url.into(),
         key: Secret(key_file::read("key", file)?),
         credentials,
+        default: on(m, "default"),
         append_only: on(m, "append-only"),
+        policy: policy(m)?,
     };
     let added: TargetSummary = s.client.submit(TARGETS, &request).await?;
     println!("{name}");
+    ensure!(added.default == request.default, OLD_DAEMON);
     for warning in &added.warnings {
         eprintln!("WARNING: {warning}");
     }
@@ -173,8 +240,10 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
             "The target already has backups, so it is paused; `shoal backup ls` lists them.\n\
              If no other cluster writes to it, run: shoal backup resume {name}"
         ),
+        None if added.default => eprintln!("{COVERS_ALL}"),
         None => eprintln!(
-            "To back up a service or container, give it the label {BACKUP}={name}. Then run: shoal backup run"
+            "To back up a service or container, give it the label {BACKUP}={name}. Then run: shoal backup run\n\
+             To back up all data: shoal backup target update --default {name}"
         ),
     }
     Ok(0)
@@ -187,11 +256,13 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("SOURCES", "Sources"),
         Column("APPEND ONLY", "AppendOnly"),
         Column("STATE", "State"),
+        Column("DEFAULT", "Default"),
     ];
     let targets = api::targets(s).await?;
     let rows = targets.iter().map(|target| {
         json!({
-            "Name": target.name, "URL": target.url, "Sources": target.sources, "AppendOnly": target.append_only,
+            "Name": target.name, "URL": target.url, "Sources": target.sources, "Default": target.default, "AppendOnly": target.append_only,
+            "Schedule": target.policy.schedule, "Timezone": target.policy.timezone, "Keep": target.policy.keep,
             "State": target.paused.map_or("active", api::paused), "CreatedAt": ago(target.created_at.seconds),
         })
     });
@@ -210,17 +281,51 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     let request = UpdateTarget {
         url: text(m, "url").map(str::to_owned),
         credentials: has_credentials.then(|| credentials::read(m)).transpose()?,
+        default: given(m, "default").then(|| on(m, "default")),
         append_only: given(m, "append-only").then(|| on(m, "append-only")),
+        policy: policy(m)?,
     };
     ensure!(
         request != UpdateTarget::default(),
-        "nothing to update: pass --credentials-file, --credentials-from-env, --url or --append-only"
+        "nothing to update: pass --default, --credentials-file, --credentials-from-env, --schedule, --keep, --url or --append-only"
     );
     s.client
         .post_json(&format!("{TARGETS}/{name}/update"), &request)
         .await?;
+    match request.default {
+        Some(true) => {
+            let all = api::targets(s).await?;
+            ensure!(
+                all.iter().any(|target| target.name == name && target.default),
+                OLD_DAEMON
+            );
+            eprintln!("{COVERS_ALL}");
+        }
+        Some(false) => eprintln!("Backups to {name} end for all data without the label {BACKUP}={name}."),
+        None => {}
+    }
     println!("{name}");
     Ok(0)
+}
+
+async fn save_key(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let (name, file) = (valid(required(m, "name")?)?, required(m, "key-file")?);
+    let path = format!("{TARGETS}/{name}/key");
+    let key: Secret = s.client.json(Method::POST, &path, Body::Empty).await?;
+    if is_absent(file) {
+        key_file::create(file, &key.0)?;
+    }
+    ensure!(
+        key_file::read("key", file)? == key.0,
+        "{file} is not the recovery key of {name}, and was left unchanged: name a new file"
+    );
+    println!("{file} has the recovery key of {name}. Keep a copy outside the cluster.");
+    Ok(0)
+}
+
+/// A link to a disk that is not mounted is no missing key.
+fn is_absent(file: &str) -> bool {
+    !Path::new(file).is_symlink() && !Path::new(file).try_exists().unwrap_or(true)
 }
 
 async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {

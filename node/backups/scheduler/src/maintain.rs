@@ -11,13 +11,14 @@ use shoal_api_types::labels::Retention;
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{attempted, is_same, share_repository};
 use shoal_node_core_backup::target::repository;
-use shoal_node_core_backup::{retention, timing};
+use shoal_node_core_backup::{history, retention, timing};
 use shoal_raft_objects::BackupTarget;
 
 /// Bounds restic's command line. The rest follows after later backups.
 const FORGOTTEN_MAX: usize = 1_000;
 
 impl Scheduler {
+    /// `source` is the record from before the backup.
     pub(crate) async fn maintain(
         &self,
         source: &Source,
@@ -25,11 +26,29 @@ impl Scheduler {
         reset: bool,
         progress: &Progress,
     ) -> Result<()> {
-        let (stored, _) = self.reload(source).await?;
+        if reset {
+            self.update(source, is_same, history::accept_size).await?;
+        }
+        let (stored, target) = self.reload(source).await?;
+        if let Some(before) = stored.shrunk.first() {
+            let warning = format!(
+                "WARNING: most of its data or files are gone since snapshot {:.8}, which is kept with all earlier ones: see `shoal status`",
+                before.snapshot
+            );
+            progress.report(&source.name, warning);
+        }
+        // A backup reuses stored data without looking for it, so only a check shows that the new snapshot is whole.
+        let needs_structure = timing::is_structure_check_due(source, now())
+            || (progress.is_requested() && source.subject.kind != SourceKind::Cluster);
         // A reset may have replaced a damaged repository.
-        if (timing::is_check_due(&stored, now()) || (reset && is_damaged(&stored)))
-            && let Err(error) = self.check_repository(source, false, progress).await
-        {
+        let checked = if timing::is_check_due(&stored, now()) || (reset && is_damaged(&stored)) {
+            self.check_repository(source, false, progress).await
+        } else if needs_structure && !is_damaged(&stored) {
+            self.run_check(&target, source, String::new()).await
+        } else {
+            Ok(())
+        };
+        if let Err(error) = checked {
             progress.report(
                 &source.name,
                 format!("WARNING: the check of its repository failed: {error}"),
@@ -38,8 +57,10 @@ impl Scheduler {
         let (source, target) = self.reload(source).await?;
         // An old snapshot may then be the only readable one, so none is deleted.
         if is_damaged(&source) {
-            let why = "its repository is damaged, so the new snapshot may be unreadable too: see `shoal backup check`";
-            return Err(Error::system(why));
+            return Err(Error::system(format!(
+                "its repository is damaged, so the new snapshot may be unreadable too: run `shoal backup repair {}/{}`",
+                source.target, source.name
+            )));
         }
         let deletes = !target.append_only && !keep.keeps_all();
         let prune = deletes && timing::is_prune_due(&source, now());
@@ -90,16 +111,21 @@ impl Scheduler {
         Ok(())
     }
 
-    pub(crate) async fn check_now(&self, CheckBackups { names, read_all }: CheckBackups) -> Result<Messages> {
+    /// One source for each existing repository that `names` mean.
+    pub(crate) async fn repositories(&self, names: &[String]) -> Result<Vec<Source>> {
         self.discover().await?;
-        let mut selected = select(self.stored_sources().await?, &names)?;
+        let mut selected = select(self.stored_sources().await?, names)?;
         selected.retain(|source| source.last.is_some() || source.subject.kind == SourceKind::Cluster);
         selected.sort_by_key(|source| (source.target.clone(), source.repository.clone()));
         selected.dedup_by(|a, b| share_repository(a, b));
         if selected.is_empty() {
             return Err(Error::not_found("there is no backup to check yet"));
         }
-        let this = self.clone();
+        Ok(selected)
+    }
+
+    pub(crate) async fn check_now(&self, CheckBackups { names, read_all }: CheckBackups) -> Result<Messages> {
+        let (this, selected) = (self.clone(), self.repositories(&names).await?);
         Ok(Progress::spawn(move |progress| async move {
             let (this, progress) = (&this, &progress);
             let check = |source: Source| async move {
@@ -114,7 +140,12 @@ impl Scheduler {
         }))
     }
 
-    async fn check_repository(&self, source: &Source, read_all: bool, progress: &Progress) -> Result<()> {
+    pub(crate) async fn check_repository(
+        &self,
+        source: &Source,
+        read_all: bool,
+        progress: &Progress,
+    ) -> Result<()> {
         let (source, target) = self.reload(source).await?;
         // Another sample could miss the damage, and clear the problem.
         let (subset, extent) = match read_all || is_damaged(&source) {
@@ -125,8 +156,14 @@ impl Scheduler {
             &path(&source),
             format!("checking the structure and {extent} data"),
         );
+        self.run_check(&target, &source, subset).await
+    }
+
+    /// An empty `subset` checks only the structure.
+    async fn run_check(&self, target: &BackupTarget, source: &Source, subset: String) -> Result<()> {
+        let reads_data = !subset.is_empty();
         let error = self
-            .run_on_repository(&target, &source, Operation::Check { subset })
+            .run_on_repository(target, source, Operation::Check { subset })
             .await
             .err();
         let record = |stored: &mut Source| {
@@ -138,11 +175,11 @@ impl Scheduler {
             {
                 attempted(&mut stored.check_failure, error.as_ref(), now());
             }
-            if error.is_none() {
+            if reads_data && error.is_none() {
                 stored.checked_at = Some(now());
             }
         };
-        self.update(&source, share_repository, record).await?;
+        self.update(source, share_repository, record).await?;
         error.map_or(Ok(()), |error| Err(api_error(error)))
     }
 }
@@ -154,6 +191,6 @@ fn is_damaged(source: &Source) -> bool {
         .is_some_and(|failure| failure.kind == FailureKind::Damaged)
 }
 
-fn path(source: &Source) -> String {
+pub(crate) fn path(source: &Source) -> String {
     format!("{}/{}", source.target, source.repository)
 }

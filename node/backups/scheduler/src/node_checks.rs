@@ -26,6 +26,14 @@ pub(crate) struct Check {
 }
 
 impl Check {
+    fn after(previous: Option<&Self>, error: Option<JobError>) -> Self {
+        Self {
+            at: Instant::now(),
+            error,
+            previous_failed: previous.is_some_and(|check| check.error.is_some()),
+        }
+    }
+
     /// A node that is unreachable once may only be changing its manager.
     fn lasting_error(&self) -> Option<JobError> {
         self.error
@@ -79,12 +87,30 @@ impl Scheduler {
             .ok()?
             .err();
         let mut checks = self.checks.lock().await;
-        let check = Check {
-            at: Instant::now(),
-            error: error.clone(),
-            previous_failed: checks.get(&node.id).is_some_and(|check| check.error.is_some()),
-        };
+        let check = Check::after(checks.get(&node.id), error.clone());
         checks.insert(node.id, check);
         Some(format!("{} cannot run backups: {}", node.name, error?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unreachable_node_needs_two_failed_checks() {
+        let mut last = None;
+        for (kind, is_reported) in [
+            (Some(FailureKind::Node), false),
+            (None, false),
+            (Some(FailureKind::Node), false),
+            (Some(FailureKind::Node), true),
+            (None, false),
+            (Some(FailureKind::Restic), true),
+        ] {
+            let check = Check::after(last.as_ref(), kind.map(|kind| JobError::new(kind, "")));
+            assert_eq!(check.lasting_error().is_some(), is_reported, "{kind:?}");
+            last = Some(check);
+        }
     }
 }

@@ -31,6 +31,11 @@ impl Progress {
         )
     }
 
+    /// False for scheduled work.
+    pub fn is_requested(&self) -> bool {
+        self.0.is_some()
+    }
+
     pub fn report(&self, name: &str, status: impl Into<String>) {
         if let Some(sender) = &self.0 {
             let _ = sender.try_send(JsonMessage::with_id(name, status));

@@ -9,8 +9,10 @@ use shoal_api_types::backup::{
 };
 use shoal_api_types::labels::check_target_name;
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::records;
-use shoal_node_core_backup::target::{CLUSTER, check_key, credentials, overlaps, parse_url, repository};
+use shoal_node_core_backup::target::{
+    CLUSTER, check_key, check_policy, credentials, overlaps, parse_url, repository,
+};
+use shoal_node_core_backup::{history, records};
 use shoal_raft_objects::{BackupSource, BackupTarget, Time};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -36,6 +38,11 @@ impl Scheduler {
             name: target.name,
             url: target.url,
             paused: target.paused,
+            default: target.default,
+            policy: match target.default {
+                true => history::with_defaults(&target.policy),
+                false => Default::default(),
+            },
             append_only: target.append_only,
             warnings: warnings.clone(),
             created_at: Timestamp::from_unix_nanos(target.meta.created_at.0.into()),
@@ -46,6 +53,7 @@ impl Scheduler {
     pub(crate) async fn add(&self, request: AddTarget) -> Result<TargetSummary> {
         check_target_name(&request.name).map_err(Error::invalid)?;
         check_key(&request.key.0).map_err(Error::invalid)?;
+        check_policy(&request.policy, request.default).map_err(Error::invalid)?;
         let url = parse_url(&request.url).map_err(Error::invalid)?;
         let mut target = BackupTarget {
             id: request.name.clone().into(),
@@ -54,6 +62,8 @@ impl Scheduler {
             credentials: credentials(&url, request.credentials).map_err(Error::invalid)?,
             url,
             append_only: request.append_only,
+            default: request.default,
+            policy: request.policy,
             ..BackupTarget::default()
         };
         check_new(&self.swarm.stored().await?, &target)?;
@@ -68,10 +78,12 @@ impl Scheduler {
         check_new(&self.swarm.stored().await?, &target)?;
         // An interrupted removal may have left some.
         self.remove_sources(&target.name).await?;
-        self.store_target(&target, catalog.unwrap_or_default()).await?;
+        let catalog = catalog.unwrap_or_default();
+        self.store_target(&target, catalog.clone()).await?;
         drop(guard);
         self.discover().await?;
         let stored = self.target(&target.name).await?;
+        self.continue_series(&stored, &catalog).await?;
         Ok(self.summaries(vec![stored]).await?.remove(0))
     }
 
@@ -105,6 +117,7 @@ impl Scheduler {
 
     pub(crate) async fn change(&self, name: &str, request: UpdateTarget) -> Result<()> {
         let old = self.target(name).await?;
+        check_policy(&request.policy, request.default.unwrap_or(old.default)).map_err(Error::invalid)?;
         let mut new = old.clone();
         if let Some(url) = &request.url {
             new.url = parse_url(url).map_err(Error::invalid)?;
@@ -134,8 +147,10 @@ impl Scheduler {
                 .iter_mut()
                 .find(|other| other.name == name && other.key == new.key);
             let stored = stored.ok_or_else(|| no_target(name))?;
+            stored.policy = request.policy.or(&stored.policy);
             stored.url.clone_from(&new.url);
             stored.credentials.clone_from(&new.credentials);
+            stored.default = request.default.unwrap_or(stored.default);
             stored.append_only = request.append_only.unwrap_or(stored.append_only);
             Ok(())
         };
@@ -152,7 +167,10 @@ impl Scheduler {
     }
 
     pub(crate) async fn remove(&self, name: &str, force: bool) -> Result<()> {
-        self.target(name).await?;
+        let remedy = match self.target(name).await?.default {
+            true => format!("run `shoal backup target update --default=false {name}`"),
+            false => "change its label shoal.backup".into(),
+        };
         if !force {
             self.discover().await?;
             let is_user = |source: &Source| {
@@ -163,7 +181,7 @@ impl Scheduler {
             };
             if let Some(user) = self.stored_sources().await?.into_iter().find(is_user) {
                 return Err(Error::conflict(format!(
-                    "{} is backed up to target {name}: change its label shoal.backup first, or pass --force",
+                    "{} is backed up to target {name}: {remedy} first, or pass --force",
                     user.subject.owner
                 )));
             }

@@ -1,12 +1,13 @@
 //! Changes of the stored sources, and their selection by name.
 
 use crate::approval::{self, SEPARATED};
-use crate::retention;
 use crate::timing::request_refresh;
 use crate::wanted::Wanted;
+use crate::{history, retention};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    Failure, FailureKind, GoodBackup, JobError, JobReport, Source, SourceKind, StoredSnapshot, Subject,
+    FILES_TAG, Failure, FailureKind, GoodBackup, JobError, JobReport, Source, SourceKind, StoredSnapshot,
+    Subject,
 };
 use shoal_raft_objects::BackupSource;
 use std::cmp::Reverse;
@@ -103,7 +104,17 @@ fn free_name(all: &[BackupSource], wanted: &Wanted, is_restricted: bool) -> Stri
 }
 
 fn update(source: &mut Source, wanted: &Wanted, now: Timestamp) {
+    if source.awaits_restore {
+        // It is unknown who has changed the policy since the catalog was written.
+        history::hold(source, &history::policy_of(&wanted.subject), now);
+    }
     let old = std::mem::replace(&mut source.subject, wanted.subject.clone());
+    let new = &wanted.subject;
+    if (&old.folders, old.adds_dump, old.omits_folders, &old.excluded)
+        != (&new.folders, new.adds_dump, new.omits_folders, &new.excluded)
+    {
+        history::mark_changed(source);
+    }
     let has_first_data = source.last.is_none() && old.node_id != wanted.subject.node_id;
     if !source.active || has_first_data || old.schedule != wanted.subject.schedule {
         source.since = now;
@@ -128,6 +139,7 @@ pub fn recovered(source: Source) -> Source {
             && (source.active || source.awaits_restore),
         failure: None,
         retention_failure: None,
+        requested: false,
         ..source
     }
 }
@@ -177,6 +189,23 @@ pub fn check_history(source: &Source, all: &[StoredSnapshot]) -> Result<(), JobE
     }
 }
 
+/// Whether the data that a catalog describes as `saved` is the data of `present`, whose node has reported `found`.
+pub fn is_continued(saved: &Source, present: &Subject, found: &JobReport) -> bool {
+    let (old, found) = (&saved.subject, identities(found));
+    let is_known = |name: &String| saved.identities.contains_key(name);
+    // Only a volume's identity is unique across hosts, and a single host has no id.
+    let is_same_host = (&old.node_id, &old.node) == (&present.node_id, &present.node)
+        && (!old.node_id.is_empty() || old.folders.iter().any(is_known));
+    !saved.awaits_restore
+        && (is_same_host || old.volumes.iter().any(is_known))
+        && contents(old).all(|name| !is_known(name) || saved.identities.get(name) == found.get(name))
+}
+
+/// The names of the volumes and host paths.
+pub fn contents(subject: &Subject) -> impl Iterator<Item = &String> {
+    subject.volumes.iter().chain(&subject.folders)
+}
+
 pub fn is_same(a: &Source, b: &Source) -> bool {
     a.target == b.target && a.name == b.name
 }
@@ -196,7 +225,7 @@ pub fn share_data(a: &Source, b: &Source) -> bool {
     let is_group = x.node_id == y.node_id && x.members.contains(&y.owner) && y.members.contains(&x.owner);
     let is_renamed = !(is_live(a) && is_live(b))
         && (x.node_id == y.node_id || (x.kind == SourceKind::Service && x.stack == y.stack))
-        && x.volumes.iter().any(|name| y.volumes.contains(name));
+        && contents(x).any(|name| contents(y).any(|other| other == name));
     (a.name == b.name && a.repository == b.repository)
         || (x.kind == y.kind && x.slot == y.slot && (is_group || is_renamed))
 }
@@ -239,16 +268,18 @@ pub fn former_holder<'a>(all: &'a [Source], volumes: &[String]) -> Option<&'a So
     let holders = all.iter().filter(|source| {
         !is_live(source)
             && !source.subject.dump
-            && source.subject.volumes.iter().any(|name| volumes.contains(name))
+            && contents(&source.subject).any(|name| volumes.contains(name))
     });
     holders.max_by_key(|source| source.last.as_ref().map(|last| last.time))
 }
 
 pub fn backup_of(snapshot: &StoredSnapshot) -> GoodBackup {
+    let count = |tag: &String| tag.strip_prefix(FILES_TAG)?.parse::<u64>().ok();
     GoodBackup {
         snapshot: snapshot.id.clone(),
         time: snapshot.time,
         bytes: snapshot.bytes,
+        files: snapshot.tags.iter().find_map(count).unwrap_or(0),
         added_bytes: snapshot.added_bytes,
         ..GoodBackup::default()
     }
@@ -289,7 +320,11 @@ pub fn succeeded(
     }
     for BackupSource { source, .. } in all {
         if is_same(source, of) {
+            if source.subject.kind != SourceKind::Cluster {
+                history::compare_size(source, backup);
+            }
             source.last = Some(backup.clone());
+            source.requested = false;
             // A volume that leaves the source may come back empty, so its identity is kept.
             source.identities = of
                 .identities
@@ -308,6 +343,16 @@ pub fn succeeded(
                 .iter()
                 .any(|(name, id)| of.identities.get(name) != Some(id));
             request_refresh(source, of.last.is_none() || has_new, now);
+        }
+    }
+}
+
+/// Removes a source whose snapshots were deleted, and makes a catalog without it due.
+pub fn deleted(all: &mut Vec<BackupSource>, of: &Source, now: Timestamp) {
+    all.retain(|record| !is_same(&record.source, of));
+    for BackupSource { source, .. } in all {
+        if source.target == of.target && source.subject.kind == SourceKind::Cluster {
+            request_refresh(source, true, now);
         }
     }
 }

@@ -3,10 +3,12 @@
 //! The rules count periods that have a snapshot and never look at an age, so neither a long outage nor a wrong clock expires
 //! all backups.
 
+use crate::history::keep_of;
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use shoal_api_types::backup::{PauseReason, Source, StoredSnapshot};
+use shoal_api_types::backup::{HeldPolicy, PauseReason, REPAIRED_TAG, Source, StoredSnapshot};
 use shoal_api_types::labels::Retention;
+use shoal_node_core_schedule::cron::Schedule;
 use shoal_raft_objects::BackupTarget;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -22,38 +24,72 @@ pub fn expired(source: &Source, keep: Retention, all: &[StoredSnapshot]) -> Vec<
         .filter(|snapshot| snapshot.host == source.name && snapshot.time <= last.time)
         .collect();
     own.sort_by_key(|snapshot| Reverse((snapshot.time, snapshot.id == last.id)));
-    let good = || own.iter().filter(|snapshot| snapshot.complete);
-    let zone = TimeZoneDatabase::bundled()
-        .get(&source.subject.timezone)
-        .unwrap_or(TimeZone::UTC);
+    let good: Vec<_> = own.iter().copied().filter(|snapshot| snapshot.complete).collect();
 
     let mut kept = BTreeSet::from([&last.id]);
+    kept.extend(by_rules(keep, &source.subject.timezone, &good));
+    for held in &source.held {
+        let (policy, counted) = (&held.policy, as_scheduled(held, &good));
+        kept.extend(by_rules(keep_of(policy), &policy.timezone, &counted));
+    }
+    for before in &source.shrunk {
+        let older = good
+            .iter()
+            .skip_while(|snapshot| snapshot.id != before.snapshot && snapshot.time > before.time);
+        kept.extend(older.map(|snapshot| &snapshot.id));
+    }
+    // A volume or folder that has left the source keeps its last backup, and so does a dump.
+    let mut contents = BTreeSet::new();
+    for snapshot in &good {
+        let known = contents.len();
+        let files = snapshot.volumes.iter().cloned().chain(snapshot.folders());
+        contents.extend(files.map(Some).chain(snapshot.dump.then_some(None)));
+        kept.extend((contents.len() > known).then_some(&snapshot.id));
+    }
+    // The remains of a damaged snapshot may have the only copy of a file.
+    own.iter()
+        .filter(|snapshot| !kept.contains(&snapshot.id) && !is_salvaged(snapshot))
+        .map(|snapshot| snapshot.id.clone())
+        .collect()
+}
+
+fn is_salvaged(snapshot: &StoredSnapshot) -> bool {
+    snapshot.tags.iter().any(|tag| tag == REPAIRED_TAG)
+}
+
+/// The ids that `keep` selects from `good`, which has the newest first.
+fn by_rules<'a>(keep: Retention, timezone: &str, good: &[&'a StoredSnapshot]) -> Vec<&'a String> {
+    if keep.keeps_all() {
+        return good.iter().map(|snapshot| &snapshot.id).collect();
+    }
+    let zone = TimeZoneDatabase::bundled().get(timezone).unwrap_or(TimeZone::UTC);
+    let mut kept = Vec::new();
     for (rule, count) in keep.rules() {
         let mut periods = BTreeSet::new();
-        let newest = good().filter(|snapshot| {
+        let newest = good.iter().filter(|snapshot| {
             let time = jiff::Timestamp::from_second(snapshot.time.seconds).unwrap_or_default();
             period(rule, zone.to_datetime(time)).is_none_or(|period| periods.insert(period))
         });
         kept.extend(newest.take(count as usize).map(|snapshot| &snapshot.id));
     }
-    // A volume that has left the source keeps its last backup, and so does a dump.
-    let mut contents = BTreeSet::new();
-    for snapshot in good() {
-        let known = contents.len();
-        contents.extend(
-            snapshot
-                .volumes
-                .iter()
-                .map(Some)
-                .chain(snapshot.dump.then_some(None)),
-        );
-        kept.extend((contents.len() > known).then_some(&snapshot.id));
+    kept
+}
+
+/// The snapshots that would exist had the policy stayed: those of its time, and then the first after each scheduled time.
+fn as_scheduled<'a>(held: &HeldPolicy, good: &[&'a StoredSnapshot]) -> Vec<&'a StoredSnapshot> {
+    let schedule = Schedule::of_backup(&held.policy.schedule, &held.policy.timezone).ok();
+    let next_after = |time: i64| schedule.as_ref()?.next_after(time);
+    let (mut due, mut counted) = (next_after(held.replaced_at.seconds), Vec::new());
+    for &snapshot in good.iter().rev() {
+        if snapshot.time <= held.replaced_at {
+            counted.push(snapshot);
+        } else if due.is_some_and(|due| snapshot.time.seconds >= due) {
+            due = next_after(snapshot.time.seconds);
+            counted.push(snapshot);
+        }
     }
-    own.iter()
-        .map(|snapshot| &snapshot.id)
-        .filter(|id| !kept.contains(id))
-        .cloned()
-        .collect()
+    counted.reverse();
+    counted
 }
 
 /// `None` for the rule that counts every snapshot.

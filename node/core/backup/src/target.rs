@@ -1,8 +1,12 @@
 //! A target's address and key, and its repositories. No error quotes its input, which may hold a credential.
 
+use crate::history::with_defaults;
 use sha2::{Digest, Sha256};
-use shoal_api_types::backup::{Repository, S3Credentials, Secret};
+use shoal_api_types::backup::{Policy, Repository, S3Credentials, Secret};
+use shoal_api_types::labels::{BACKUP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, Retention};
+use shoal_node_core_schedule::cron::Schedule;
 use shoal_raft_objects::BackupTarget;
+use std::collections::BTreeMap;
 
 pub use shoal_api_types::backup::CLUSTER_REPOSITORY as CLUSTER;
 
@@ -74,6 +78,30 @@ pub fn check_key(key: &str) -> Result<(), String> {
             "invalid recovery key: it should be one line of 16 to 256 ASCII characters without spaces".into(),
         ),
     }
+}
+
+/// Checks the values that a request gives for a target.
+pub fn check_policy(given: &Policy, is_default: bool) -> Result<(), String> {
+    if !is_default && !given.is_empty() {
+        return Err("a schedule, time zone or retention applies only to a default target: add --default, or set them as labels".into());
+    }
+    let policy = with_defaults(given);
+    Schedule::of_backup(&policy.schedule, &policy.timezone)
+        .map_err(|why| why.replace(&format!("label {BACKUP}."), "--"))?;
+    let keep = policy.keep.parse::<Retention>();
+    keep.map(drop).map_err(|why| format!("invalid --keep: {why}"))
+}
+
+/// The labels that a default target stands for.
+pub fn labels(target: &BackupTarget) -> BTreeMap<String, String> {
+    let policy = with_defaults(&target.policy);
+    let all = [
+        (BACKUP, target.name.clone()),
+        (BACKUP_SCHEDULE, policy.schedule),
+        (BACKUP_TIMEZONE, policy.timezone),
+        (BACKUP_KEEP, policy.keep),
+    ];
+    all.map(|(key, value)| (key.to_owned(), value)).into()
 }
 
 /// Returns those to store. S3 always needs them: without any, restic would query the cloud's metadata service.

@@ -114,6 +114,15 @@ pub fn is_check_due(source: &Source, now: Timestamp) -> bool {
     }
 }
 
+/// True for the first backup of each day in UTC. `before` is the source without that backup.
+pub fn is_structure_check_due(before: &Source, now: Timestamp) -> bool {
+    let day = |time: Timestamp| time.seconds.div_euclid(DAY);
+    before
+        .last
+        .as_ref()
+        .is_some_and(|last| day(last.time) != day(now))
+}
+
 /// For restic's `--read-data-subset`.
 pub fn check_subset(now: Timestamp) -> String {
     format!(

@@ -19,7 +19,8 @@ const OPEN_FAILURES_MAX: u32 = 2;
 const DOWN: &str = "the target is unreachable or failing; check its address and the server";
 const REFUSED: &str =
     "the target refused or failed a request; check the server and the credentials' permissions";
-const DAMAGED: &str = "the repository is damaged; `restic check` names the repair";
+const DAMAGED: &str =
+    "the repository is damaged; `shoal backup repair NAME` keeps the snapshots that are intact";
 pub(crate) const UNDELETED: &str =
     "the target refused a deletion: allow deletion, or run `shoal backup target update --append-only TARGET`";
 /// A read of the repository shows damage only if it fails for one of these reasons.
@@ -63,11 +64,18 @@ pub(crate) struct Diagnosis {
     kept_snapshot: bool,
     /// The server has responded that the bucket does not exist, which restic retries instead of exiting with 10.
     pub lacks_bucket: bool,
+    /// The ids of the packs that a check has found corrupt.
+    pub damaged_packs: Vec<String>,
 }
 
 impl Diagnosis {
     /// Returns an error if the run should end now.
     pub fn read(&mut self, line: &[u8]) -> Option<JobError> {
+        if let Some(ids) = line.strip_prefix(b"restic repair packs ") {
+            let is_id = |id: &&str| id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let ids = String::from_utf8_lossy(ids);
+            self.damaged_packs = ids.split(' ').filter(is_id).map(str::to_owned).collect();
+        }
         let line = text(line);
         let lower = line.to_lowercase();
         let row = row_of(&lower);

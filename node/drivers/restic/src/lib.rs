@@ -6,13 +6,16 @@
 
 mod backup;
 mod diagnosis;
+mod draft;
 mod process;
 mod program;
+mod repair;
 mod session;
 mod snapshot;
 mod watchdog;
 
 pub use backup::Description;
+pub use draft::DraftFile;
 pub use program::Restic;
 pub use session::Session;
 

@@ -46,6 +46,7 @@ pub(crate) struct Exit {
     pub code: Option<i32>,
     pub result: Result<()>,
     pub output: Vec<u8>,
+    pub damaged_packs: Vec<String>,
 }
 
 impl Process {
@@ -202,6 +203,7 @@ fn supervise(
     } else {
         code
     };
+    let damaged_packs = std::mem::take(&mut diagnosis.damaged_packs);
     let result = match code {
         Some(0) => Ok(()),
         _ => Err(reason.unwrap_or_else(|| diagnosis.failure(code))),
@@ -210,6 +212,7 @@ fn supervise(
         code,
         result,
         output: Vec::new(),
+        damaged_packs,
     }
 }
 

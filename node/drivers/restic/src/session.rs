@@ -29,7 +29,7 @@ pub struct Session {
     restic: Restic,
     version: String,
     repository: Repository,
-    scratch: Arc<TempDir>,
+    pub(crate) scratch: Arc<TempDir>,
 }
 
 impl Session {
@@ -114,9 +114,15 @@ impl Session {
         self.output(self.run(command).await?).await.map(drop)
     }
 
-    /// Restores the contents of a snapshot's directory, but not its own owner and mode.
-    pub async fn restore(&self, snapshot: &str, directory: &str, target: &Path) -> Result<()> {
+    /// Restores the contents of a snapshot's directory, but not its own owner and mode. With a `path` in that directory,
+    /// restores only that, as an entry of `target`.
+    pub async fn restore(&self, snapshot: &str, directory: &str, path: &str, target: &Path) -> Result<()> {
         let mut command = self.reading(&["restore", "--sparse"]);
+        let (parent, entry) = path.rsplit_once('/').unwrap_or(("", path));
+        if !entry.is_empty() {
+            let literal = entry.chars().flat_map(|c| r"\*?[".contains(c).then_some('\\').into_iter().chain([c]));
+            command.arg(format!("--include=/{}", String::from_iter(literal)));
+        }
         // Each host assigns its own labels. SELinux refuses to remove one, or to set one that its policy lacks.
         if is_at_least(&self.version, EXCLUDES_XATTRS) {
             command.arg("--exclude-xattr=security.selinux");
@@ -125,7 +131,7 @@ impl Session {
             .arg("--target")
             .arg(target)
             .arg("--")
-            .arg(format!("{snapshot}:/{directory}"));
+            .arg(format!("{snapshot}:/{directory}/{parent}"));
         self.output(self.run(command).await?).await.map(drop)
     }
 
@@ -151,7 +157,7 @@ impl Session {
         })))
     }
 
-    async fn run_exclusive(&self, args: &[&str]) -> Result<()> {
+    pub(crate) async fn run_exclusive(&self, args: &[&str]) -> Result<()> {
         let mut exit = self.run(self.writing(args)?).await?;
         if exit.code == Some(LOCKED) {
             self.prepare().await?;
@@ -201,7 +207,7 @@ impl Session {
         self.start(command).await?.finish().await
     }
 
-    fn reading(&self, args: &[&str]) -> Command {
+    pub(crate) fn reading(&self, args: &[&str]) -> Command {
         self.command(&[&["--no-lock"], args].concat())
     }
 

@@ -1,6 +1,6 @@
 //! Requests whose body is judged. The body is decoded as its handler would decode it, and replaced with the judged value.
 
-use super::judge::{Judge, Stop, typed};
+use super::judge::{Judge, Stop, set_target, typed};
 use crate::layers::lookup;
 use crate::layers::marks::Changed;
 use crate::layers::next::Request;
@@ -75,6 +75,12 @@ impl Judge<'_> {
         // The leader accepts only the current version, so the update replaces the spec that is judged here.
         if stored["Version"]["Index"] != params.version("object")? {
             return Err(Error::conflict("rpc error: code = Unknown desc = update out of sequence").into());
+        }
+        if subject == Subject::Service {
+            // The leader does not know the user. Its handler reads the first value of a parameter.
+            let uri = request.uri().clone();
+            let query = format!("holdHistory=1&{}", uri.query().unwrap_or_default());
+            set_target(request, uri.path(), Some(&query))?;
         }
         match subject {
             Subject::Service if params.get("rollback") == "previous" => self.roll_back(typed(&stored)?).await,

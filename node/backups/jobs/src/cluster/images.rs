@@ -57,6 +57,22 @@ fn unpinned_name(service: &Service) -> Option<&str> {
         .then_some(name)
 }
 
+/// The image to save for a tag that a node resolves to `id`, which is None if a registry has it. A recovery sets the tag on a
+/// manager, so a restricted worker must not choose what it means. The error describes what the backup then lacks.
+fn pin(
+    image: ImageUse,
+    id: Option<String>,
+    is_restricted: bool,
+) -> std::result::Result<Option<ImageUse>, String> {
+    match id {
+        Some(_) if is_restricted => Err(format!(
+            "{}, which only a restricted worker has",
+            image.describe()
+        )),
+        id => Ok(id.map(|id| ImageUse { id, ..image })),
+    }
+}
+
 impl Jobs {
     /// Adds to `skipped` those that a node should have, and that none returns.
     pub(super) async fn unpinned_images(&self, state: &State, skipped: &mut Vec<String>) -> Vec<ImageUse> {
@@ -72,10 +88,16 @@ impl Jobs {
             };
             let running = tasks_to_adopt(state, service);
             let mut nodes = self.likely_holders(name);
-            nodes.sort_by_key(|node| running.iter().all(|(_, own)| own.id.as_str() != node.id));
+            nodes.sort_by_key(|node| {
+                let is_idle = running.iter().all(|(_, own)| own.id.as_str() != node.id);
+                (self.swarm.is_restricted(&node.id), is_idle)
+            });
             for node in nodes {
                 if let Ok(id) = self.unpublished_id(&node, name).await {
-                    all.extend(id.map(|id| ImageUse { id, ..image }));
+                    match pin(image, id, self.swarm.is_restricted(&node.id)) {
+                        Ok(pinned) => all.extend(pinned),
+                        Err(description) => skipped.push(description),
+                    }
                     continue 'services;
                 }
             }
@@ -169,7 +191,7 @@ impl Jobs {
         Ok(None)
     }
 
-    /// This node, then those that report the image, then the rest: reports are incomplete.
+    /// This node, then those that report the image, then the rest: reports are incomplete. Restricted workers come last.
     fn likely_holders(&self, id: &str) -> Vec<ClusterNode> {
         let (own, mut nodes) = self.swarm.known_nodes();
         nodes.retain(|node| !node.down);
@@ -181,6 +203,7 @@ impl Jobs {
                     .is_some_and(|node| node.holds_image(id))
             });
         }
+        nodes.sort_by_key(|node| self.swarm.is_restricted(&node.id));
         nodes.insert(0, own);
         nodes
     }
@@ -189,6 +212,16 @@ impl Jobs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restricted_worker_does_not_resolve_a_tag() {
+        let saved = |id: Option<&str>, is_restricted| {
+            pin(ImageUse::default(), id.map(String::from), is_restricted).map(|image| image.is_some())
+        };
+        assert_eq!(saved(Some("sha256:ab"), false), Ok(true));
+        assert_eq!(saved(None, true), Ok(false));
+        assert!(saved(Some("sha256:ab"), true).is_err());
+    }
 
     #[test]
     fn only_an_unpinned_tag_is_looked_up() {

@@ -7,16 +7,20 @@ use crate::jobs::find;
 use futures_util::TryStreamExt;
 use shoal_api_backend::{self as backend, Images, RestoreSwarm, Restored, Swarm};
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{FailureKind, Repository, Source, StoredSnapshot};
+use shoal_api_types::backup::{FailureKind, JobError, Repository, Source, StoredSnapshot};
+use shoal_api_types::event::STACK;
 use shoal_api_types::swarm::InitRequest;
 use shoal_node_core_cluster::images::{id_digits, is_exact};
 use shoal_node_drivers_restic::Session;
+use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
 /// One state of the cluster repository, open for reading only.
 pub struct SavedState {
     /// The name that the target had.
     pub target: String,
+    /// Its policy, if it was a default target.
+    pub default: Option<shoal_api_types::backup::Policy>,
     pub time: Timestamp,
     pub has_swarm: bool,
     pub sources: Vec<Source>,
@@ -56,6 +60,7 @@ impl Jobs {
         })?;
         Ok(SavedState {
             target: catalog.target,
+            default: catalog.default,
             time: state.time,
             has_swarm: catalog.has_swarm,
             sources: catalog.sources,
@@ -102,6 +107,57 @@ impl Jobs {
         Ok((present.len() as u64, warnings))
     }
 
+    /// The cluster's state that has the stack and is nearest to `time`. Loads the stack's images, and returns their warnings.
+    pub async fn saved_stack(
+        &self,
+        repository: &Repository,
+        stack: &str,
+        time: Timestamp,
+    ) -> Result<(State, Vec<String>)> {
+        let session = self
+            .session(&Repository {
+                read_only: true,
+                ..repository.clone()
+            })
+            .await?;
+        let mut states: Vec<_> = session
+            .snapshots()
+            .await?
+            .iter()
+            .filter(is_state)
+            .cloned()
+            .collect();
+        // A run saves the state after the data.
+        let next = states
+            .iter()
+            .position(|state| state.time >= time)
+            .map_or(states.len(), |index| index + 1);
+        states[..next].reverse();
+        for snapshot in states {
+            let backup = session.stream(&snapshot.id, SWARM_FILE).await?.map_err(api_error);
+            let state =
+                shoal_node_membership::Swarm::read_backup(&swarm_key(repository)?, Box::pin(backup)).await;
+            let state = state.map_err(named(FailureKind::Damaged))?;
+            let is_own = |name: &str| {
+                let labels = state.service_named(name).map(|service| &service.spec.labels);
+                labels
+                    .and_then(|labels| labels.get(STACK))
+                    .is_some_and(|own| own == stack)
+            };
+            if state.services().iter().any(|service| is_own(&service.spec.name)) {
+                let mut saved = self.saved_state(repository, &snapshot.id).await?;
+                saved
+                    .images
+                    .retain(|image| !image.is_previous && is_own(&image.user));
+                return Ok((state, self.recover_images(&saved).await?.1));
+            }
+        }
+        Err(JobError::new(
+            FailureKind::Config,
+            "no backup of the cluster's state has them",
+        ))
+    }
+
     /// Makes this host the only manager of a new cluster with the saved objects.
     pub async fn recover_swarm(&self, state: &SavedState, init: InitRequest) -> backend::Result<Restored> {
         let backup = state
@@ -124,18 +180,11 @@ impl Jobs {
         let (report, download_error) = tokio::sync::watch::channel(None);
         let tar = session.stream(snapshot, IMAGE_FILE).await?.map_err(move |error| {
             report.send_replace(Some(error.clone()));
-            api_error(error)
+            std::io::Error::other(error)
         });
-        let load = async move {
-            let mut progress = self.engine.images.load(Box::pin(tar), true, Vec::new()).await?;
-            while let Some(message) = progress.try_next().await? {
-                if let Some(error) = message.error_detail {
-                    return Err(backend::Error::system(error.message));
-                }
-            }
-            Ok(())
-        };
-        let loaded = load.await.map_err(named(FailureKind::Other));
+        // A restricted worker may have written the archive, so only the catalog sets tags.
+        let loaded = self.engine.images.store().load_unnamed(tar).await;
+        let loaded = loaded.map(drop).map_err(named(FailureKind::Other));
         loaded.map_err(|error| download_error.borrow().clone().unwrap_or(error))
     }
 }

@@ -9,7 +9,7 @@ use crate::images::deploy;
 use crate::ledger::Ledger;
 use async_trait::async_trait;
 use shoal_api_backend::{Error, ReplicaMoves, Result, Services, UpdateService};
-use shoal_api_types::labels::VOLUME_LEAVE;
+use shoal_api_types::labels::{BACKUP, VOLUME_LEAVE};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_core_cluster::data::protection;
@@ -68,6 +68,8 @@ impl Services for Control {
         // After the survey, so that data which was removed passes on no policy.
         let kept = protection::apply(&self.manager.ledger.current().await?, None, &mut spec, false);
         notes.extend(kept.map_err(|why| invalid_argument(&why))?);
+        // It continues the backups of a removed service of its name.
+        notes.extend(self.hold_history(&spec).await?);
         let decide = |state| self.creation(state, &id, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
         notes.extend(ingress::check::warning(&self.manager.ledger.state(), &id));
@@ -88,6 +90,7 @@ impl Services for Control {
         let state = self.manager.ledger.current().await?;
         let old = find_service(&state, id).ok();
         let mut previous = old.as_ref().and_then(|old| old.previous_spec.clone());
+        let is_off = protection::turns_backups_off(&state, &spec);
         let kept = match (&old, options.rollback.as_str(), &mut previous) {
             (Some(old), "previous", Some(previous)) => {
                 Vec::from_iter(protection::roll_back(&old.spec, previous))
@@ -113,10 +116,24 @@ impl Services for Control {
         if old.as_ref().is_some_and(|old| old.stopped) {
             notes.push("the service was stopped, and this update starts it".into());
         }
+        if let Some(next) = next.filter(|_| options.hold_history) {
+            notes.extend(self.hold_history(next).await?);
+        }
         let decide = |state| self.change(state, id, &options, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
+        if let (Some(old), Some(next), false) = (&old, next, options.hold_history)
+            && let Err(error) = self.release_history(&old.spec, next).await
+        {
+            notes.push(format!("could not update the retention of its backups: {error}"));
+        }
         if let Some(old) = &old {
             notes.extend(ingress::check::warning(&self.manager.ledger.state(), &old.id));
+            let ends = is_off
+                || (old.spec.labels.contains_key(BACKUP)
+                    && next.is_some_and(|next| !next.labels.contains_key(BACKUP)));
+            if ends && self.end_inherited_backups(&old.spec.name, &[]).await? {
+                notes.push("the backups that its data had from a removed service end".into());
+            }
         }
         notes.extend(
             next.into_iter()
@@ -187,7 +204,12 @@ impl Services for Control {
 }
 
 impl Control {
-    async fn creation(&self, state: State, id: &ServiceId, mut spec: ServiceSpec) -> Result<Write> {
+    pub(super) async fn creation(
+        &self,
+        state: State,
+        id: &ServiceId,
+        mut spec: ServiceSpec,
+    ) -> Result<Write> {
         super::networks::resolve(&state, &mut spec)?;
         check(&self.manager.ledger, &state, &spec, None).await?;
         let service = Service {
@@ -208,6 +230,9 @@ impl Control {
         spec: ServiceSpec,
     ) -> Result<Write> {
         let service = find_service(&state, id)?;
+        volumes::restore_hold::check_free(&service).map_err(|why| {
+            Error::conflict(format!("could not update service {}: {why}", service.spec.name))
+        })?;
         let mut changed = Service::clone(&service);
         // Docker's clients know no other way to start it, and wait for its tasks after an update.
         changed.stopped = false;
@@ -324,6 +349,12 @@ fn differs_only_in_credentials_or_replicas(old: &ServiceSpec, new: &ServiceSpec)
     old.mode.replicated.clone_from(&new.mode.replicated);
     old.task_template
         .set_pull_auth(new.task_template.pull_auth().cloned());
+    // The daemon adds it to the spec of an earlier release.
+    if let Some(keys) = new.labels.get(protection::DECLARED) {
+        old.labels
+            .entry(protection::DECLARED.into())
+            .or_insert_with(|| keys.clone());
+    }
     old == *new
 }
 

@@ -1,6 +1,7 @@
 //! Which node may receive which key, credential or job. Only the managers' records count, and nothing in a node's request.
 //!
 //! Recovery keys, webhooks' URLs and the keys of the CAs and the ACME account leave a manager only in the Raft log.
+//! An admin can also fetch a recovery key.
 
 #[cfg(test)]
 mod tests;
@@ -76,6 +77,7 @@ fn was_placed(state: &State, node: &NodeId, subject: &Subject) -> bool {
     let mut copies = subject
         .volumes
         .iter()
+        .chain(&subject.folders)
         .filter_map(|name| records::get(state, name, node));
     state
         .tasks_of_node(node)

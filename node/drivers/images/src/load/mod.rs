@@ -79,6 +79,26 @@ impl Images {
         platforms: Vec<Platform>,
         sink: &Sink,
     ) -> Result<Vec<String>> {
+        self.load_archive(source, quiet, platforms, sink, true).await
+    }
+
+    /// Like [`Self::load`], for an archive whose author must not choose what a name means.
+    pub async fn load_unnamed(
+        &self,
+        source: impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static,
+    ) -> Result<Vec<String>> {
+        self.load_archive(source, true, Vec::new(), &Sink::none(), false)
+            .await
+    }
+
+    async fn load_archive(
+        &self,
+        source: impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static,
+        quiet: bool,
+        platforms: Vec<Platform>,
+        sink: &Sink,
+        keeps_names: bool,
+    ) -> Result<Vec<String>> {
         let (reader, feed) = bridge::reader(source);
         let work = self.blocking(move |store| {
             let mut unpackers = Unpackers::new(store);
@@ -91,7 +111,10 @@ impl Images {
             }
         });
         let (found, ()) = tokio::join!(work, feed);
-        let (found, early, lease, unpackers) = found?;
+        let (mut found, early, lease, unpackers) = found?;
+        if !keeps_names {
+            found.iter_mut().for_each(|image| image.names.names.clear());
+        }
         let loaded = Loaded {
             early: Mutex::new(early),
         };

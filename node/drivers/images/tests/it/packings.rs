@@ -49,6 +49,12 @@ async fn root_file_systems_and_images_may_be_packed_with_xz_and_bzip2() {
                 && !saved.windows(4).any(|w| w == b"\xfd7zX")
         );
         images.remove(name, true, false, &[]).await.expect("remove");
+        let unnamed = images
+            .load_unnamed(crate::coming(Cursor::new(saved.clone())))
+            .await;
+        let id = unnamed.expect("load").remove(0);
+        assert!(images.get(name).is_err());
+        images.remove(&id, true, false, &[]).await.expect("remove");
         load(&images, bzip2(&saved)).await.expect("load");
         assert_eq!(images.get(name).expect(name).id, image.id);
     }

@@ -1,0 +1,194 @@
+//! A source's series of snapshots: continues it after a new leader or a target that is added again, shortens it, and deletes it.
+
+use crate::backup::Run;
+use crate::progress::{Messages, Progress};
+use crate::repair::check_deletable;
+use crate::store::select;
+use crate::turns::Work;
+use crate::{Scheduler, now};
+use futures_util::future::join_all;
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::backup::{FailureKind, Job, JobReport, Operation, Repository, Source, SourceKind};
+use shoal_node_backups_jobs::api_error;
+use shoal_node_core_backup::records::{self, is_same};
+use shoal_node_core_backup::{history, retention, runs};
+use shoal_raft_objects::{BackupSource, BackupTarget};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// For a node to find the new leader.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Scheduler {
+    /// Runs backups that a new leader will repeat if this one does not finish them. A scheduled backup stays due by itself.
+    pub(crate) async fn run_requested(
+        &self,
+        sources: Vec<Source>,
+        run: Run<'_>,
+    ) -> Result<Vec<(String, Result<()>)>> {
+        let _running = self.requests.read().await;
+        self.set_requested(&sources, true).await?;
+        let results = Box::pin(self.run_all(sources.clone(), run)).await;
+        self.set_requested(&sources, false).await?;
+        Ok(results)
+    }
+
+    async fn set_requested(&self, sources: &[Source], requested: bool) -> Result<()> {
+        if self.swarm.is_single_host() || !self.leads() {
+            return Ok(());
+        }
+        let apply = |all: &mut Vec<BackupSource>| {
+            for BackupSource { source, .. } in all {
+                if source.requested != requested && sources.iter().any(|own| is_same(own, source)) {
+                    source.requested = requested;
+                    history::mark_changed(source);
+                }
+            }
+            Ok(())
+        };
+        self.swarm.change(&apply).await
+    }
+
+    /// Repeats the requested backups that ended with the former leader.
+    pub(crate) async fn finish_requested(&self) {
+        let all = self.abandoned().await;
+        if all.is_empty() {
+            return;
+        }
+        let reconnected = join_all(all.into_iter().map(|source| self.await_node(source)));
+        let _ = timeout(RECONNECT_TIMEOUT, reconnected).await;
+        // The user may have repeated the command meanwhile.
+        let (all, name, progress) = (self.abandoned().await, runs::name(now()), Progress::default());
+        let run = Run {
+            name: &name,
+            reset: &[],
+            progress: &progress,
+        };
+        // Failures are logged and stored.
+        let _ = self.run_requested(all, run).await;
+    }
+
+    /// The requested sources, at a moment when this node runs no request.
+    async fn abandoned(&self) -> Vec<Source> {
+        loop {
+            if let Ok(_idle) = self.requests.try_write()
+                && let Ok(all) = self.stored_sources().await
+            {
+                return all.into_iter().filter(|source| source.requested).collect();
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn await_node(&self, source: Source) {
+        while self.query(&source, Operation::Version).await.is_none() {
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Finds the sources of an added target's catalog whose data is still here. The others keep awaiting a restore.
+    pub(crate) async fn continue_series(&self, target: &BackupTarget, catalog: &[Source]) -> Result<()> {
+        for source in self.stored_sources().await? {
+            let saved = catalog.iter().find(|saved| saved.name == source.name);
+            let Some(saved) = saved.filter(|_| source.target == target.name && source.awaits_restore) else {
+                continue;
+            };
+            let names = records::contents(&saved.subject).cloned().collect();
+            let found = self.query(&source, Operation::Identify { names }).await;
+            // The catalog can be older than the last snapshot.
+            if found.is_some_and(|found| records::is_continued(saved, &source.subject, &found))
+                && let Ok((all, _)) = self.list(target, &source).await
+            {
+                let latest = retention::choose(&source, target, &all, "").ok();
+                let record = |stored: &mut Source| records::restored(stored, &JobReport::default(), latest);
+                self.update(&source, is_same, record).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a job that needs no repository on the source's node.
+    async fn query(&self, source: &Source, operation: Operation) -> Option<JobReport> {
+        let job = Job {
+            repository: Repository::default(),
+            operation,
+        };
+        let response = timeout(QUERY_TIMEOUT, self.jobs.run_on(&source.subject.node_id, job));
+        response.await.ok()?.ok()
+    }
+
+    /// Lets the present policy and data of `sources` expire their old snapshots. Returns the names of those that had a hold.
+    pub(crate) async fn end_holds(&self, mut sources: Vec<Source>) -> Result<Vec<String>> {
+        sources.retain(|source| !source.held.is_empty() || !source.shrunk.is_empty());
+        for source in &sources {
+            let end = |stored: &mut Source| {
+                history::release(stored);
+                history::accept_size(stored);
+            };
+            self.update(source, is_same, end).await?;
+        }
+        Ok(sources.into_iter().map(|source| source.name).collect())
+    }
+
+    pub(crate) async fn delete_now(&self, name: &str) -> Result<Messages> {
+        self.discover().await?;
+        let selected = select(self.stored_sources().await?, &[name.to_owned()])?;
+        selected.iter().try_for_each(check_inactive)?;
+        let this = self.clone();
+        Ok(Progress::spawn(move |progress| async move {
+            let mut results = Vec::new();
+            for source in selected {
+                let _turn = progress.wait_for(&this.turns, &source, Work::Write).await;
+                let (source, target) = this.reload(&source).await?;
+                let delete = this.delete_series(&target, &source, &progress);
+                results.push((source.name.clone(), this.while_writable(&target, delete).await));
+            }
+            progress.conclude("delete the backups of", results)?;
+            Ok("Backups deleted".into())
+        }))
+    }
+
+    /// The record goes last, so that an interrupted deletion can be repeated.
+    async fn delete_series(&self, target: &BackupTarget, source: &Source, progress: &Progress) -> Result<()> {
+        check_inactive(source)?;
+        check_deletable(target)?;
+        let outcome = match self.list(target, source).await {
+            Ok((mut all, _)) => {
+                all.retain(|snapshot| snapshot.host == source.name);
+                let ids = all.iter().map(|snapshot| snapshot.id.clone()).collect();
+                if source.last.is_some() || !all.is_empty() {
+                    let forgotten =
+                        self.run_on_repository(target, source, Operation::Forget { ids, prune: true });
+                    forgotten.await.map_err(api_error)?;
+                }
+                format!("snapshots deleted from {}: {}", target.name, all.len())
+            }
+            Err(error) if error.kind == FailureKind::Damaged => {
+                format!("WARNING: it is no longer listed, but no file was deleted: {error}")
+            }
+            Err(error) => return Err(api_error(error)),
+        };
+        let remove = |all: &mut Vec<BackupSource>| {
+            records::deleted(all, source, now());
+            Ok(())
+        };
+        self.swarm.change(&remove).await?;
+        progress.report(&source.name, outcome);
+        Ok(())
+    }
+}
+
+fn check_inactive(source: &Source) -> Result<()> {
+    let Source { name, target, .. } = source;
+    match source.subject.kind {
+        SourceKind::Cluster => Err(Error::invalid(
+            "the backups of the cluster's state cannot be deleted: every recovery needs them",
+        )),
+        _ if source.active => Err(Error::conflict(format!(
+            "{name} is still backed up to {target}: remove it or end its backups first, or give the TARGET/NAME of a source that `shoal backup ls` shows as inactive"
+        ))),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,146 @@
+//! Holds on a source's history: after a change of its policy that no admin made, and after its data has shrunk sharply.
+//! [`retention`](crate::retention) obeys them.
+
+use shoal_api_types::Timestamp;
+use shoal_api_types::backup::{GoodBackup, HeldPolicy, Policy, Source, Subject};
+use shoal_api_types::labels::{
+    BACKUP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_SCHEDULE_DEFAULT, BACKUP_TIMEZONE, Retention, backup_targets,
+};
+use shoal_raft_objects::BackupTarget;
+use std::collections::BTreeMap;
+
+type Labels = BTreeMap<String, String>;
+
+/// For each kind of hold.
+const HOLDS_MAX: usize = 8;
+/// Smaller losses are the noise of lock files and the like.
+const LOST_BYTES_MIN: u64 = 4096;
+const LOST_FILES_MIN: u64 = 100;
+
+pub fn with_defaults(policy: &Policy) -> Policy {
+    policy.or(&Policy {
+        schedule: BACKUP_SCHEDULE_DEFAULT.into(),
+        timezone: "UTC".into(),
+        keep: Retention::default().to_string(),
+    })
+}
+
+pub(crate) fn policy_of(subject: &Subject) -> Policy {
+    with_defaults(&Policy {
+        schedule: subject.schedule.clone(),
+        timezone: subject.timezone.clone(),
+        keep: subject.keep.clone(),
+    })
+}
+
+/// The policy of a service with these labels, if it is backed up to `target`.
+pub fn requested(labels: &Labels, target: &BackupTarget) -> Option<Policy> {
+    let label = |key: &str| labels.get(key).cloned().unwrap_or_default();
+    let own = Policy {
+        schedule: label(BACKUP_SCHEDULE),
+        timezone: label(BACKUP_TIMEZONE),
+        keep: label(BACKUP_KEEP),
+    };
+    match labels.get(BACKUP) {
+        Some(names) => backup_targets(names)
+            .contains(&target.name.as_str())
+            .then(|| with_defaults(&own)),
+        None => target.default.then(|| with_defaults(&target.policy)),
+    }
+}
+
+/// A value that this release cannot read deletes nothing.
+pub(crate) fn keep_of(policy: &Policy) -> Retention {
+    policy.keep.parse().unwrap_or(Retention::ALL)
+}
+
+/// Whether `new` lacks or lowers a rule of `old`.
+fn is_shorter(new: &Policy, old: &Policy) -> bool {
+    let (new, old) = (keep_of(new), keep_of(old));
+    let is_kept = |(rule, count): (&str, u32)| new.rules().any(|own| own.0 == rule && own.1 >= count);
+    !new.keeps_all() && (old.keeps_all() || !old.rules().all(is_kept))
+}
+
+/// Whether `new` is shorter, and raises no rule either.
+pub fn is_reduced(new: &Policy, old: &Policy) -> bool {
+    is_shorter(new, old) && !is_shorter(old, new)
+}
+
+/// Keeps the source's present policy in force beside `new`. Any other schedule counts, since it can fill `last` faster.
+pub fn hold(source: &mut Source, new: &Policy, now: Timestamp) {
+    let policy = policy_of(&source.subject);
+    let is_harmless =
+        (&new.schedule, &new.timezone) == (&policy.schedule, &policy.timezone) && !is_shorter(new, &policy);
+    let (held, Some(last)) = (&mut source.held, &source.last) else {
+        return;
+    };
+    let is_known = |old: &HeldPolicy| old.policy == policy && last.time < old.replaced_at;
+    if is_harmless || held.iter().any(is_known) {
+        return;
+    }
+    held.push(HeldPolicy {
+        policy,
+        replaced_at: now,
+    });
+    if held.len() > HOLDS_MAX {
+        // The policy that was in force most briefly goes, so that many changes cannot push out an established one.
+        let duration = |index: &usize| held[*index].replaced_at.seconds - held[index - 1].replaced_at.seconds;
+        let briefest = (1..held.len()).min_by_key(duration).unwrap_or(1);
+        held.remove(briefest);
+    }
+    mark_changed(source);
+}
+
+/// A held policy that keeps more than `new`.
+pub fn longer_than<'a>(source: &'a Source, new: &Policy) -> Option<&'a Policy> {
+    let mut held = source.held.iter().map(|held| &held.policy);
+    held.find(|old| is_shorter(new, old))
+}
+
+/// The held policy that applies although the source's own `keep` is shorter.
+pub fn overriding(source: &Source) -> Option<&Policy> {
+    longer_than(source, &policy_of(&source.subject))
+}
+
+/// An admin has chosen the present policy.
+pub fn release(source: &mut Source) {
+    if !std::mem::take(&mut source.held).is_empty() {
+        mark_changed(source);
+    }
+}
+
+/// An admin has accepted the present data.
+pub fn accept_size(source: &mut Source) {
+    if !std::mem::take(&mut source.shrunk).is_empty() {
+        mark_changed(source);
+    }
+}
+
+/// Compares a new backup with the last one. A hold ends when the data is back, as after a restore.
+pub(crate) fn compare_size(source: &mut Source, new: &GoodBackup) {
+    let is_back = |old: u64, new: u64| new >= old - old / 10;
+    source
+        .shrunk
+        .retain(|old| !(is_back(old.bytes, new.bytes) && is_back(old.files, new.files)));
+    if let Some(old) = source.last.as_ref().filter(|old| has_shrunk(old, new)) {
+        source.shrunk.truncate(HOLDS_MAX - 1);
+        source.shrunk.push(old.clone());
+    }
+}
+
+fn has_shrunk(old: &GoodBackup, new: &GoodBackup) -> bool {
+    let is_halved = |old: u64, new: u64, lost_min: u64| new < old / 2 && old - new >= lost_min;
+    // One file is the manifest.
+    let is_emptied = new.files == 1 && old.files > 1 && new.bytes < old.bytes;
+    is_emptied
+        || is_halved(old.bytes, new.bytes, LOST_BYTES_MIN)
+        || is_halved(old.files, new.files, LOST_FILES_MIN)
+}
+
+/// A manager of 0.4.0 drops the newer fields, and must still see that the record has changed.
+pub fn mark_changed(source: &mut Source) {
+    source.since = Timestamp::from_unix_nanos(source.since.unix_nanos() + 1);
+}
+
+#[cfg(test)]
+mod tests;

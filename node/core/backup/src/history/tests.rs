@@ -1,0 +1,181 @@
+use super::*;
+use crate::{records, retention, target, timing};
+use shoal_api_types::backup::{JobReport, StoredSnapshot};
+
+const DAY: i64 = 24 * 3600;
+const NIGHTLY: &str = "0 0 * * *";
+const FAST: &str = "* * * * *";
+
+fn policy(schedule: &str, keep: &str) -> Policy {
+    with_defaults(&Policy {
+        schedule: schedule.into(),
+        keep: keep.into(),
+        ..Policy::default()
+    })
+}
+
+/// A source with its repository.
+#[derive(Default)]
+struct Series {
+    source: Source,
+    all: Vec<StoredSnapshot>,
+    now: i64,
+}
+
+impl Series {
+    /// With the backups of the days 1 to 5.
+    fn new(schedule: &str, keep: &str) -> Self {
+        let mut series = Self::default();
+        series.deploy(schedule, keep);
+        series.back_up(5, DAY, 1 << 20);
+        series
+    }
+
+    fn deploy(&mut self, schedule: &str, keep: &str) {
+        let now = Timestamp::from_unix(self.now, 1);
+        hold(&mut self.source, &policy(schedule, keep), now);
+        (self.source.subject.schedule, self.source.subject.keep) = (schedule.into(), keep.into());
+    }
+
+    fn back_up(&mut self, count: usize, interval: i64, bytes: u64) {
+        for _ in 0..count {
+            self.now += interval;
+            let snapshot = StoredSnapshot {
+                id: self.now.to_string(),
+                time: Timestamp::from_unix(self.now, 0),
+                complete: true,
+                bytes,
+                ..StoredSnapshot::default()
+            };
+            let (mut stored, backup) = (Vec::new(), records::backup_of(&snapshot));
+            records::succeeded(&mut stored, &self.source, &backup, &Labels::new(), snapshot.time);
+            self.source = stored.remove(0).source;
+            self.all.push(snapshot);
+            let keep = self.source.subject.keep.parse().unwrap();
+            let expired = retention::expired(&self.source, keep, &self.all);
+            self.all.retain(|snapshot| !expired.contains(&snapshot.id));
+        }
+    }
+
+    /// The days whose backup of midnight is left.
+    fn days(&self) -> Vec<i64> {
+        let times = self.all.iter().map(|snapshot| snapshot.time.seconds);
+        times
+            .filter(|time| time % DAY == 0)
+            .map(|time| time / DAY)
+            .collect()
+    }
+}
+
+#[test]
+fn a_shorter_keep_applies_once_an_admin_agrees() {
+    let mut series = Series::new(NIGHTLY, "daily=3");
+    series.deploy(NIGHTLY, "daily=4");
+    assert!(series.source.held.is_empty());
+    series.deploy(NIGHTLY, "1");
+    series.back_up(2, DAY, 1 << 20);
+    assert_eq!(series.days(), [4, 5, 6, 7]);
+    assert_eq!(overriding(&series.source).unwrap().keep, "daily=4");
+    release(&mut series.source);
+    series.back_up(1, DAY, 1 << 20);
+    assert_eq!(series.days(), [8]);
+}
+
+#[test]
+fn no_sequence_of_schedules_floods_the_history() {
+    for (schedule, keep) in [
+        (NIGHTLY, "3"),
+        (NIGHTLY, "hourly=3"),
+        (NIGHTLY, "daily=3"),
+        ("off", "3"),
+    ] {
+        let mut series = Series::new(schedule, keep);
+        for next in [FAST, schedule].repeat(HOLDS_MAX) {
+            series.deploy(next, keep);
+            series.back_up(4, 600, 1 << 20);
+        }
+        assert_eq!(series.days(), [3, 4, 5], "{schedule} {keep}");
+        assert_eq!(series.source.held.len(), HOLDS_MAX);
+        assert!(series.all.len() <= 3 * (HOLDS_MAX + 1));
+        assert_eq!(overriding(&series.source), None);
+    }
+}
+
+#[test]
+fn shrunk_data_expires_nothing_older_until_it_is_back() {
+    let mut series = Series::new(NIGHTLY, "2");
+    series.back_up(9, DAY, 200);
+    assert_eq!(series.days(), [4, 5, 13, 14]);
+    series.back_up(1, DAY, 600 << 10);
+    assert_eq!(series.days(), [4, 5, 14, 15]);
+    series.back_up(1, DAY, 1 << 20);
+    assert_eq!(series.days(), [15, 16]);
+
+    let size = |(bytes, files)| GoodBackup {
+        bytes,
+        files,
+        ..GoodBackup::default()
+    };
+    for (old, new, expected) in [
+        ((205, 2), (200, 1), true),
+        ((900, 4), (300, 2), false),
+        ((1 << 30, 5000), (1 << 30, 900), true),
+        ((1 << 30, 0), (600 << 20, 1), false),
+    ] {
+        assert_eq!(has_shrunk(&size(old), &size(new)), expected, "{old:?}");
+    }
+}
+
+#[test]
+fn the_structure_is_checked_after_each_days_first_backup() {
+    let source = Series::new(NIGHTLY, "1").source;
+    let is_due = |seconds| timing::is_structure_check_due(&source, Timestamp::from_unix(seconds, 0));
+    assert_eq!([6 * DAY - 1, 6 * DAY].map(is_due), [false, true]);
+}
+
+#[test]
+fn a_default_targets_policy_is_for_data_without_a_label() {
+    let store = BackupTarget {
+        name: "store".into(),
+        default: true,
+        policy: policy(FAST, "9"),
+        ..BackupTarget::default()
+    };
+    for labels in [Labels::new(), target::labels(&store)] {
+        assert_eq!(requested(&labels, &store), Some(policy(FAST, "9")));
+    }
+    let named = |name: &str| requested(&[(BACKUP.to_owned(), name.to_owned())].into(), &store);
+    assert_eq!([named("store"), named("other")], [Some(policy("", "")), None]);
+    assert!(target::check_policy(&store.policy, true).is_ok());
+    for (schedule, keep, is_default) in [(FAST, "9", false), ("soon", "9", true), (FAST, "0", true)] {
+        assert!(target::check_policy(&policy(schedule, keep), is_default).is_err());
+    }
+}
+
+#[test]
+fn a_catalogs_series_continues_only_on_the_same_data() {
+    // The node ids then and now, the data, and its identity now.
+    for (old, new, name, id, expected) in [
+        ("a", "b", "data", "1", true),
+        ("a", "a", "data", "2", false),
+        ("", "", "/srv", "1", true),
+        ("a", "b", "/srv", "1", false),
+        ("a", "a", "", "", true),
+        ("", "", "", "", false),
+    ] {
+        let (mut saved, mut present, mut found) = <(Source, Subject, JobReport)>::default();
+        (saved.subject.node_id, present.node_id) = (old.into(), new.into());
+        match name {
+            "" => saved.subject.dump = true,
+            "/srv" => saved.subject.folders.push(name.into()),
+            _ => saved.subject.volumes.push(name.into()),
+        }
+        saved.identities.insert(name.into(), "1".into());
+        found.identities.entry(name.into()).or_default().id = id.into();
+        assert_eq!(
+            records::is_continued(&saved, &present, &found),
+            expected,
+            "{old} {new} {name}"
+        );
+    }
+}

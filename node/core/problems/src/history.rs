@@ -1,0 +1,34 @@
+//! The holds on the history of backups, which last until an admin decides.
+
+use crate::codes::*;
+use shoal_api_types::backup::Source;
+use shoal_api_types::problems::Problem;
+use shoal_api_types::sizes::binary_size;
+use shoal_node_core_backup::history;
+
+pub(crate) fn shrunk(source: &Source) -> Option<Problem> {
+    let Source { name, target, .. } = source;
+    let (before, last) = (source.shrunk.first()?, source.last.as_ref()?);
+    let [old, new] = [before.bytes, last.bytes].map(|bytes| binary_size(bytes as f64));
+    Some(Problem {
+        hint: format!(
+            "shoal data restore {name} --version {:.8}, or if this is intended: shoal backup approve {target}/{name}",
+            before.snapshot
+        ),
+        ..BACKUP_SHRUNK.because(format!(
+            "{name} has lost most of its data or files ({old} before, {new} now); its earlier backups do not expire"
+        ))
+    })
+}
+
+pub(crate) fn shorter_keep(source: &Source) -> Option<Problem> {
+    let Source { name, target, .. } = source;
+    let held = history::overriding(source).filter(|_| source.active)?;
+    Some(Problem {
+        hint: format!("to delete the older backups: shoal backup approve {target}/{name}"),
+        ..BACKUP_KEEP_HELD.because(format!(
+            "{name} is set to keep {}, but {} also applies until an admin agrees",
+            source.subject.keep, held.keep
+        ))
+    })
+}
