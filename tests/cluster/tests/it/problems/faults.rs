@@ -1,6 +1,8 @@
 //! Faults of real nodes, and the time until the webhook has them.
 
 use super::*;
+use serde_json::Value;
+use shoal_api_types::Timestamp;
 use shoal_tests_harness::{Guests, Registry, eventually};
 use std::time::{Duration, Instant};
 
@@ -25,6 +27,26 @@ fn expect(host: &Host, receiver: &Receiver, field: &str, codes: &[&str]) {
                 println!("{field} {code}: {:.1?}", listed.elapsed());
             });
         }
+    });
+}
+
+/// A message is sent before it is recorded. A crash in between repeats it, or leaves its problems without a resolution.
+fn await_recorded(host: &Host, receiver: &Receiver) {
+    let time = |value: &Value| serde_json::from_value::<Timestamp>(value.clone()).ok();
+    eventually("the last message is recorded", LIMIT, || {
+        let recorded = time(&host.api("GET", "/shoal/webhooks", None).json()[0]["LastSentAt"])?;
+        (recorded >= time(&receiver.messages().last()?["Time"])?).then_some(())
+    });
+}
+
+/// Without a quorum, the sender has its record in a file.
+fn await_recorded_locally(host: &Host, code: &str) {
+    eventually("the message is recorded on its sender", LIMIT, || {
+        let files = std::fs::read_dir(host.data_root().join("swarm")).ok()?.flatten();
+        files
+            .map(|file| file.path())
+            .filter(|path| path.extension().is_some_and(|extension| extension == "json"))
+            .find(|path| std::fs::read_to_string(path).is_ok_and(|text| text.contains(code)))
     });
 }
 
@@ -69,6 +91,7 @@ fn losing_the_leader_or_the_quorum_loses_no_message() {
     ok(&c.hosts[last], &format!("{nowhere} --name old {IMAGE}"));
     with_script(&c.hosts[last], "run -d --name plain", "exit 3");
     expect(&c.hosts[last], &receiver, "New", &["pending", "failed"]);
+    await_recorded(&c.hosts[last], &receiver);
     ok(&c.hosts[last], "service rm old");
     ok(
         &c.hosts[last],
@@ -79,10 +102,12 @@ fn losing_the_leader_or_the_quorum_loses_no_message() {
     receiver.expect("New", "no-eligible-node", LIMIT);
     receiver.expect("Resolved", "pending", LIMIT);
 
+    await_recorded(&c.hosts[last], &receiver);
     c.hosts[second].crash();
     expect(&c.hosts[last], &receiver, "New", &["no-quorum"]);
     await_problem(&c.hosts[last], "plain=failed", true);
     // Only this manager knows that the message was sent.
+    await_recorded_locally(&c.hosts[last], "no-quorum");
     c.hosts[last].kill();
     c.hosts.iter_mut().for_each(Host::start);
     expect(&c.hosts[last], &receiver, "Resolved", &["no-quorum"]);
