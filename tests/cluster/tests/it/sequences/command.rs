@@ -2,7 +2,8 @@
 
 use super::Failure;
 use super::operator::{Operator, Outcome};
-use super::project::Tool;
+use super::project::{Role, Tool};
+use super::steps::{Outage, Place, Victim};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs::{self, File};
@@ -13,6 +14,12 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(150);
 const INTERRUPT_DELAY_MAX: Duration = Duration::from_secs(3);
 
 impl Operator<'_> {
+    fn restart(&mut self, node: Place, outage: Outage) -> Result<(), Failure> {
+        println!("    {outage:?} of {}", self.host_name(node));
+        self.take_down(node, outage)?;
+        self.bring_up().map(drop)
+    }
+
     pub fn run(&mut self, tool: Tool, line: &str) -> Outcome {
         self.watch.record_action();
         let mut command = self.laptop.client(tool, self.via, line);
@@ -26,14 +33,25 @@ impl Operator<'_> {
         let (mut child, start) = (command.spawn().unwrap(), Instant::now());
         let read = || fs::read_to_string(&path).unwrap();
         let mut interrupt_after = self.interrupt_after.take();
-        let may_be_silent = interrupt_after.is_some();
+        let mut kill_after = self.kill_after.take();
+        let may_be_silent = interrupt_after.is_some() || matches!(kill_after, Some((Victim::Client, _)));
         while child.try_wait().unwrap().is_none() && start.elapsed() < COMMAND_TIMEOUT {
             let is_due =
                 |lines: &mut usize| read().lines().count() >= *lines || start.elapsed() > INTERRUPT_DELAY_MAX;
             if interrupt_after.take_if(is_due).is_some() {
                 kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGINT).unwrap();
             }
-            if interrupt_after.is_none() {
+            match kill_after.take_if(|(_, lines)| read().lines().count() >= *lines) {
+                Some((Victim::Client, _)) => child.kill().unwrap(),
+                Some((Victim::Leader, _)) => {
+                    let leader = self.cluster.leader(self.via).unwrap_or(self.via);
+                    let offset = 3 + leader - self.host(Place(Role::Db, 0));
+                    self.restart(Place(Role::Db, offset), Outage::DaemonKilled)?;
+                }
+                Some((Victim::Node, _)) => self.restart(Place(Role::Db, 0), Outage::Crash)?,
+                None => {}
+            }
+            if interrupt_after.is_none() && kill_after.is_none() {
                 self.watch_site();
             }
             std::thread::sleep(Duration::from_millis(15));

@@ -117,6 +117,13 @@ impl Visits {
     }
 }
 
+/// Records that a restore or a promotion has replaced.
+pub struct Superseded {
+    pub records: Records,
+    /// A full disk may delete what `--force` has replaced.
+    pub expires: bool,
+}
+
 /// What one file must hold.
 #[derive(Default)]
 pub struct Log {
@@ -124,6 +131,11 @@ pub struct Log {
     pub host: String,
     /// The next task continues from a promoted or restored point.
     pub rewind: Option<Rewind>,
+    /// A restore is in progress, so any next task may continue from this point.
+    pub restoring: Option<Rewind>,
+    /// The next replacement is by `--force`.
+    pub is_forced: bool,
+    pub superseded: Vec<Superseded>,
     /// Tasks that have a successor, and so may write no further record.
     replaced: BTreeSet<String>,
     /// Tasks on a copy that the user has given up.
@@ -135,7 +147,12 @@ impl Log {
         if self.abandoned.contains(ack.task()) {
             return Ok(());
         }
-        if let Some((least, most)) = self.rewind.take() {
+        let restored = || {
+            self.restoring
+                .clone()
+                .filter(|_| !ack.records.starts_with(&self.acked))
+        };
+        if let Some((least, most)) = self.rewind.take().or_else(restored) {
             let found: Records = ack
                 .records
                 .iter()
@@ -176,7 +193,12 @@ impl Log {
     /// The user has replaced the data. A record of an earlier task beyond `records` shows that a copy was missed.
     pub fn restore(&mut self, records: Records) {
         self.rewind = None;
-        self.replaced.extend(std::mem::replace(&mut self.acked, records));
+        let expires = std::mem::take(&mut self.is_forced);
+        let records = std::mem::replace(&mut self.acked, records);
+        self.replaced.extend(records.iter().cloned());
+        if !self.acked.starts_with(&records) {
+            self.superseded.push(Superseded { records, expires });
+        }
     }
 
     pub fn abandon_writer(&mut self) {
@@ -194,7 +216,7 @@ impl Log {
     }
 }
 
-fn summary(records: &[String]) -> String {
+pub fn summary(records: &[String]) -> String {
     let runs = records
         .chunk_by(|a, b| a == b)
         .map(|run| format!("{:.6}:{}", run[0], run.len()));

@@ -49,7 +49,7 @@ impl Operator<'_> {
         })
     }
 
-    fn is_db_running(&self) -> Result<bool, Failure> {
+    pub fn is_db_running(&self) -> Result<bool, Failure> {
         let services = poll("the managers do not respond", |_| {
             self.get("/services?status=true")
         })?;

@@ -7,6 +7,7 @@
 //! `SHOAL_SHRINK` further runs. `SHOAL_ONLY=2,5` then repeats those steps of the seed.
 
 mod command;
+mod disk_faults;
 pub mod laptop;
 mod ledger;
 mod mistakes;
@@ -17,15 +18,17 @@ mod protection;
 mod site;
 mod site_faults;
 mod steps;
+mod versions;
 mod visitor;
 
+use crate::conditions::Mounted;
 use laptop::Laptop;
 use operator::Operator;
 use project::{Role, SITE, Tool};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::run_ok;
 use std::time::Instant;
-use steps::{Action, Place, SiteFault, Step};
+use steps::{Action, DataStep, Place, SiteFault, Step};
 
 type Guarantee = fn(&mut Operator<'_>) -> Result<(), Failure>;
 
@@ -34,6 +37,10 @@ const GUARANTEES: &[Guarantee] = &[
     |operator| operator.check_data_owners(),
     // All acknowledged records are readable, or the service waits and says why.
     |operator| operator.settle(true),
+    // What a restore or a promotion has replaced is kept.
+    |operator| operator.check_kept(),
+    // Backups and standby copies end only on request.
+    |operator| operator.check_protection(),
     // The visitor is served, or `shoal status` names a problem.
     |operator| operator.check_site(),
 ];
@@ -54,10 +61,12 @@ impl std::fmt::Display for Failure {
 /// Steps with their positions in the generated sequence.
 type Sequence = Vec<(usize, Step)>;
 
-/// Keeps one cluster until a sequence fails.
+/// Keeps one cluster until a sequence fails, or needs other disks.
 #[derive(Default)]
 struct Runner {
-    cluster: Option<(Laptop, Cluster)>,
+    cluster: Option<(Vec<Mounted>, Laptop, Cluster)>,
+    /// How many steps were not refused.
+    accepted: usize,
     runs: usize,
 }
 
@@ -65,11 +74,17 @@ impl Runner {
     /// Returns the faults that `shoal status` had to report. A failure drops the steps that were not reached.
     fn run(&mut self, seed: u64, sequence: &mut Sequence) -> Result<Vec<SiteFault>, Failure> {
         self.runs += 1;
-        let (laptop, cluster) = self.cluster.get_or_insert_with(form_cluster);
+        let has_backups = steps::has_backups(seed);
+        self.cluster
+            .take_if(|(disks, ..)| disks.is_empty() == has_backups);
+        let (_, laptop, cluster) = self.cluster.get_or_insert_with(|| form_cluster(has_backups));
         let mut operator = Operator::new(cluster, laptop, format!("s{}", self.runs), seed % 2 == 1);
-        operator.project.has_backups = steps::is_protected(seed);
+        operator.project.has_backups = has_backups;
         operator.project.has_standby = steps::is_protected(seed);
-        let result = play(&mut operator, sequence).map(|()| operator.reported.clone());
+        let result = play(&mut operator, sequence).map(|accepted| {
+            self.accepted += accepted;
+            operator.reported.clone()
+        });
         if result.is_err() {
             let _ = operator.run(Tool::Shoal, "status");
             let _ = operator.run(Tool::Shoal, "volume where");
@@ -101,25 +116,34 @@ impl Runner {
     }
 }
 
-fn form_cluster() -> (Laptop, Cluster) {
+fn form_cluster(has_disks: bool) -> (Vec<Mounted>, Laptop, Cluster) {
     let mut cluster = Cluster::form_with_tool(3, 0, shoal_tests_harness::Tool::Restic);
+    let disks = cluster
+        .hosts
+        .iter()
+        .filter(|_| has_disks)
+        .map(disk_faults::mount_disk)
+        .collect();
     let laptop = Laptop::connect(&mut cluster);
     // Nothing listens there: the site's name needs no external CA.
     let enable = "ingress enable --acme-directory https://127.0.0.1:14000/dir";
     run_ok(&mut laptop.client(Tool::Shoal, 0, enable));
-    (laptop, cluster)
+    (disks, laptop, cluster)
 }
 
 fn check_guarantees(operator: &mut Operator<'_>) -> Result<(), Failure> {
     GUARANTEES.iter().try_for_each(|check| check(operator))
 }
 
-fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<(), Failure> {
+/// Returns how many steps were not refused.
+fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<usize, Failure> {
     if operator.project.has_backups {
         operator.add_backup_target()?;
     }
     deploy_all(operator)?;
     operator.await_no_problems()?;
+    operator.check_protection()?;
+    let mut count = 0;
     for (done, (position, step)) in sequence.clone().into_iter().enumerate() {
         println!("  step {position}: {:?}", step.action);
         let start = Instant::now();
@@ -127,6 +151,7 @@ fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<(), Fail
             .perform(step)
             .and_then(|accepted| check_guarantees(operator).map(|()| accepted));
         let accepted = result.inspect_err(|_| sequence.truncate(done + 1))?;
+        count += usize::from(accepted);
         println!(
             "    {} in {:.1?}",
             if accepted {
@@ -146,7 +171,7 @@ fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<(), Fail
     println!("  {}", operator.describe_visits());
     operator.settle(false)?;
     operator.run(Tool::Shoal, &format!("stack rm {}", operator.project.stack))?;
-    Ok(())
+    Ok(count)
 }
 
 /// Keeps a sequence from passing by refusals and waits alone.
@@ -178,12 +203,12 @@ fn number<T: std::str::FromStr>(variable: &str, default: T) -> T {
     std::env::var(variable).map_or(default, parse)
 }
 
-fn check_seeds(seeds: std::ops::Range<u64>, length: usize, shrink_runs: usize) {
+fn is_kept(position: usize) -> bool {
     let only = std::env::var("SHOAL_ONLY").ok();
-    let is_kept = |position: usize| {
-        only.as_ref()
-            .is_none_or(|only| only.split(',').any(|kept| kept == position.to_string()))
-    };
+    only.is_none_or(|only| only.split(',').any(|kept| kept == position.to_string()))
+}
+
+fn check_seeds(seeds: std::ops::Range<u64>, length: usize, shrink_runs: usize) {
     let (mut runner, mut reports) = (Runner::default(), Vec::new());
     for seed in seeds {
         println!("seed {seed}");
@@ -228,6 +253,24 @@ fn long_outages_are_reported_for_each_site_fault() {
     };
     let mut sequence: Sequence = faults.into_iter().enumerate().map(step).collect();
     assert_eq!(Runner::default().run(2, &mut sequence).unwrap(), faults);
+}
+
+/// A generated sequence skips these steps while its database does not run.
+#[test]
+#[ignore = "takes minutes: tests/run long sequences"]
+fn long_records_survive_each_data_fault() {
+    let step = |(position, step)| {
+        let (action, via) = (Action::Data(step), position % 3);
+        is_kept(position).then_some((position, Step { action, via }))
+    };
+    let mut sequence: Sequence = DataStep::all(2)
+        .into_iter()
+        .enumerate()
+        .filter_map(step)
+        .collect();
+    let mut runner = Runner::default();
+    runner.run(6, &mut sequence).unwrap();
+    assert_eq!(runner.accepted, sequence.len());
 }
 
 #[test]

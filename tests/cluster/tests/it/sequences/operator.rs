@@ -5,7 +5,7 @@ use super::laptop::Laptop;
 use super::ledger::{Ack, Log, Pipe, Records, Rewind, Visits, parse_records};
 use super::project::{Project, Role, Tool};
 use super::site::Watch;
-use super::steps::{Action, Interrupted, Outage, Place, Prune, SiteFault, Step};
+use super::steps::{Action, Interrupted, Outage, Place, Prune, SiteFault, Step, Victim};
 use super::visitor::Visitor;
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::run_ok;
@@ -45,6 +45,10 @@ pub struct Operator<'a> {
     pub snapshot: Option<(String, Rewind)>,
     pub directory: PathBuf,
     pub interrupt_after: Option<usize>,
+    /// Applies to the next command, once it has printed so many lines.
+    pub kill_after: Option<(Victim, usize)>,
+    /// The labels that protect the database, and that the operator has not ended.
+    pub protection: BTreeSet<&'static str>,
     backup: Option<Records>,
 }
 
@@ -81,6 +85,8 @@ impl<'a> Operator<'a> {
             snapshot: None,
             backup: None,
             interrupt_after: None,
+            kill_after: None,
+            protection: BTreeSet::new(),
         }
     }
 
@@ -122,6 +128,7 @@ impl<'a> Operator<'a> {
             }
             Action::Down(node, outage) => self.take_down(node, outage),
             Action::Protect(step) => self.protect(step),
+            Action::Data(step) => self.change_data(step),
             Action::BreakSite(fault) => self.break_site(fault),
             Action::Up => self.bring_up(),
         }
@@ -274,6 +281,7 @@ impl<'a> Operator<'a> {
             if self.down == Some(self.host(Place(Role::Db, 0))) {
                 self.logs[Role::Db as usize].abandon_writer();
             }
+            self.logs[Role::Db as usize].is_forced = true;
             self.logs[Role::Db as usize].restore(self.backup.clone().unwrap_or_default());
         }
         self.scale(Role::Db, 1)?;
@@ -292,6 +300,9 @@ impl<'a> Operator<'a> {
             Prune::AllVolumes => "volume prune --force --all",
             Prune::System => "system prune --force --volumes",
         };
+        if matches!(kind, Prune::AllVolumes) {
+            self.forget_volume(node);
+        }
         let done = self.run(Tool::Docker, line)?;
         // Only `--all` asks for the deletion of named volumes, and only of those that no container uses.
         for role in Role::ALL {

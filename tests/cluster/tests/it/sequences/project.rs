@@ -116,11 +116,14 @@ impl Project {
             site["healthcheck"] = json!({"test": ["CMD", "true"], "interval": "2s"});
         }
         let deploy = &mut file["services"][self.key(Role::Db)]["deploy"];
-        if self.has_backups {
+        // Docker's file is that of a colleague who knows nothing of the protection.
+        if self.has_backups && tool == Tool::Shoal {
             deploy["labels"]["shoal.backup"] = self.stack.as_str().into();
             deploy["labels"]["shoal.backup.schedule"] = "off".into();
+            // Other tests can prolong a freeze beyond the default limit.
+            deploy["labels"]["shoal.volumes.max-freeze"] = "10s".into();
         }
-        if self.has_standby {
+        if self.has_standby && tool == Tool::Shoal {
             deploy["labels"]["shoal.volumes.standby"] = "1s".into();
         }
         match tool {

@@ -28,7 +28,7 @@ impl Operator<'_> {
     }
 
     /// Whether the standby has received a point that was captured after this call began.
-    fn await_point(&self, db: &str) -> bool {
+    pub fn await_point(&self, db: &str) -> bool {
         let (start, mut times) = (Instant::now(), BTreeSet::new());
         while self.project.has_standby && times.len() < 3 && start.elapsed() < POINT_TIMEOUT {
             let explanation = self.get(&format!("/services/{db}/explain")).unwrap_or_default();
@@ -54,7 +54,7 @@ impl Operator<'_> {
         self.run(Tool::Shoal, &format!("service promote -y {db}"))
     }
 
-    fn run_backup(&mut self, db: &str) -> Outcome {
+    pub fn run_backup(&mut self, db: &str) -> Outcome {
         let least = self.logs[DB].acked.len();
         let done = self.run(Tool::Shoal, &format!("backup run {db}"))?;
         if done {
@@ -80,6 +80,7 @@ impl Operator<'_> {
         )?;
         if done {
             self.logs[DB].abandon_writer();
+            self.logs[DB].is_forced = true;
             self.logs[DB].rewind = self.snapshot.clone().map(|(_, rewind)| rewind);
         }
         self.scale(Role::Db, 1)?;

@@ -48,6 +48,52 @@ pub enum Action {
     Up,
     Protect(Protection),
     BreakSite(SiteFault),
+    Data(DataStep),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum DataStep {
+    /// Restores a snapshot, and then the version that it has replaced.
+    RestoreAndReturn,
+    /// Once the command has printed so many lines.
+    KilledRestore(Victim, usize),
+    DamagedRepository,
+    Disk(DiskFault),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Victim {
+    Client,
+    /// Only its daemon.
+    Leader,
+    /// The whole host of the database.
+    Node,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum DiskFault {
+    Unmounted,
+    Full,
+    /// The host returns without the database's volume.
+    Dead,
+    Reverted,
+}
+
+impl DataStep {
+    pub fn all(lines: usize) -> [DataStep; 9] {
+        use DataStep::*;
+        [
+            RestoreAndReturn,
+            DamagedRepository,
+            Disk(DiskFault::Full),
+            KilledRestore(Victim::Client, lines),
+            KilledRestore(Victim::Leader, lines),
+            KilledRestore(Victim::Node, lines),
+            Disk(DiskFault::Unmounted),
+            Disk(DiskFault::Dead),
+            Disk(DiskFault::Reverted),
+        ]
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -114,6 +160,11 @@ pub fn is_protected(seed: u64) -> bool {
     seed.is_multiple_of(3)
 }
 
+/// Whether the database has backups, and each node's volumes have a disk of their own.
+pub fn has_backups(seed: u64) -> bool {
+    seed % 3 < 2
+}
+
 /// A kind of step that only some seeds draw, so that adding one leaves the other seeds' sequences as they are.
 struct Family {
     is_in_seed: fn(u64) -> bool,
@@ -122,6 +173,11 @@ struct Family {
 }
 
 const FAMILIES: &[Family] = &[
+    Family {
+        is_in_seed: has_backups,
+        share: 0.2,
+        choose: choose_data_step,
+    },
     Family {
         is_in_seed: is_protected,
         share: 0.4,
@@ -216,6 +272,11 @@ fn choose_protection(rng: &mut ChaCha8Rng) -> Action {
             restore,
         ],
     ))
+}
+
+fn choose_data_step(rng: &mut ChaCha8Rng) -> Action {
+    let all = DataStep::all(rng.random_range(1..5));
+    Action::Data(pick(rng, &all))
 }
 
 fn choose_site_fault(rng: &mut ChaCha8Rng) -> Action {

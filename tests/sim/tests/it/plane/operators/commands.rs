@@ -6,7 +6,7 @@ use shoal_api_types::labels::{COMPOSE, STANDBY};
 use shoal_api_types::swarm::VolumePlanRequest;
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::moves;
-use shoal_node_core_cluster::volumes::{self, records, survey};
+use shoal_node_core_cluster::volumes::{self, records, restore_hold, survey};
 use shoal_raft_objects::{Availability, CopyState, MovePhase, NodeId, ReplicaMove, ServiceSpec, VolumeQuery};
 use shoal_raft_store::State;
 use shoal_tests_sim::plane::dice::Dice;
@@ -80,6 +80,10 @@ impl Model {
 
     /// Creates or updates a service as the manager does.
     pub fn try_write(&mut self, mut spec: ServiceSpec) -> Outcome {
+        self.world
+            .service(&spec.name)
+            .iter()
+            .try_for_each(restore_hold::check_free)?;
         self.look_for_data(&spec);
         let old = self.world.service(&spec.name).map(|old| old.spec);
         protection::apply(&self.world.state, old.as_ref(), &mut spec, false)?;
@@ -115,7 +119,11 @@ impl Model {
     }
 
     pub fn scale(&mut self, name: &str, replicas: u64) {
-        if let Some(mut spec) = self.world.service(name).map(|service| service.spec)
+        if let Some(mut spec) = self
+            .world
+            .service(name)
+            .filter(|service| restore_hold::check_free(service).is_ok())
+            .map(|service| service.spec)
             && let Some(mode) = &mut spec.mode.replicated
         {
             mode.replicas = Some(replicas);
@@ -128,7 +136,7 @@ impl Model {
             let service = self
                 .world
                 .service(&name)
-                .filter(|service| !service.spec.mode.is_job());
+                .filter(|service| !service.spec.mode.is_job() && restore_hold::check_free(service).is_ok());
             if let Some(previous) = service.and_then(|service| service.previous_spec) {
                 self.look_for_data(&previous);
                 if self.guard(&[previous], &[]).is_ok() {
@@ -248,15 +256,17 @@ impl Model {
     pub fn restore(&mut self, name: &str, at: &NodeId) -> Outcome {
         let all = self.acknowledged.get(name).ok_or("there is no backup")?;
         let records = all[..all.len().div_ceil(2)].to_vec();
-        if !self.is_reachable(at) || self.is_in_use(name, at) || self.is_moving() || self.is_promoting() {
+        if !self.can_write(at)
+            || self.restoring.is_some()
+            || self.is_in_use(name, at)
+            || self.is_moving()
+            || self.is_promoting()
+        {
             return Err("in use".into());
         }
         // The user stops what is no task.
         self.compose = None;
-        if self.holder(name).as_ref() == Some(at) {
-            self.acknowledged.insert(name.into(), records.clone());
-        }
-        self.disk(at).insert(name.into(), Volume::filled(records));
+        self.replace(name, at, records);
         self.use_copy(name, at)?;
         self.seen.insert("restored");
         Ok(())
@@ -271,7 +281,7 @@ impl Model {
         let writes = records::choose(&self.world.state, name, at)?;
         self.store(writes);
         let records = self.disk(at)[name].records.clone();
-        self.acknowledged.insert(name.into(), records);
+        self.supersede(name, records);
         for task in self.users(name).into_iter().filter(|task| task.node_id != *at) {
             let was_lost = !self.is_reachable(&task.node_id);
             let is_stopping = self
@@ -328,7 +338,7 @@ impl Model {
                 self.acknowledged.remove(&name);
                 self.is_backed_up &= name != "app_data";
             }
-            self.disk(at).remove(&name);
+            self.delete(&name, at);
             self.removed.insert((at.clone(), name));
         }
         Ok(())
@@ -346,6 +356,7 @@ impl Model {
     }
 
     pub fn heal(&mut self) {
+        self.full = None;
         for id in self.world.hosts.keys().cloned().collect::<Vec<_>>() {
             self.world.boot(id.as_str());
             self.world.connect(id.as_str());

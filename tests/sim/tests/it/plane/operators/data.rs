@@ -4,9 +4,11 @@ use super::commands::Outcome;
 use super::file::{File, ROLE, Tool};
 use super::model::{Model, node};
 use super::{ALL, Step};
+use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{BACKUP, NODE_LOSS, STANDBY, VOLUME_GROUP};
 use shoal_node_core_cluster::volumes::records;
 use shoal_node_core_cluster::{data, is_wanted};
+use shoal_raft_objects::standby::Phase;
 use shoal_raft_objects::{Availability, CopyState, NodeId, Role, ServiceSpec, Task, Volume, Write};
 use std::time::Duration;
 
@@ -14,12 +16,16 @@ const SETTLE: Duration = Duration::from_secs(12);
 
 impl Model {
     /// The node on which `db` runs with its recorded data.
-    fn settled_db(&self) -> Result<NodeId, String> {
+    pub fn settled_db(&self) -> Result<NodeId, String> {
         let (state, at) = (&self.world.state, self.holder("app_data").ok_or("no data")?);
         let is_recorded =
             records::get(state, "app_data", &at).is_some_and(|copy| copy.state == CopyState::Current);
         let runs = self.places().get(self.file.db()) == Some(&at.to_string());
-        let is_settled = is_recorded && runs && self.is_reachable(&at) && self.databases().len() == 1;
+        let is_settled = is_recorded
+            && runs
+            && self.restoring.is_none()
+            && self.is_reachable(&at)
+            && self.databases().len() == 1;
         is_settled.then_some(at).ok_or("db does not run".into())
     }
 
@@ -65,10 +71,36 @@ impl Model {
         outcome
     }
 
+    /// A deploy of the same file under another name. The file names its volumes, so both stacks get the same ones.
+    pub fn deploy_second_stack(&mut self, tool: Tool) -> Outcome {
+        self.settled_db()?;
+        // A strict service without replicas lets another take its volume.
+        if self.databases()[0].mode.replicated.as_ref().unwrap().replicas == Some(0) {
+            return Err("db is stopping".into());
+        }
+        let mut spec = self.file.specs(tool).remove(0);
+        spec.name = "staging_db".into();
+        spec.labels.insert(STACK.into(), "staging".into());
+        spec.labels
+            .entry(VOLUME_GROUP.into())
+            .and_modify(|group| *group = group.replace("app", "staging"));
+        spec.task_template.container_spec.as_mut().unwrap().labels.clear();
+        let outcome = self.try_write(spec);
+        assert!(outcome.is_err(), "{tool:?} gave the data a second server");
+        self.seen.insert("second stack refused");
+        outcome
+    }
+
     /// The host of `db` boots without its volumes, and gets them back later.
     pub fn boot_without_disk(&mut self) -> Outcome {
         let at = self.settled_db()?;
-        if self.is_moving() || !self.world.state.standbys().is_empty() {
+        let may_fail_over = self
+            .world
+            .state
+            .standbys()
+            .iter()
+            .any(|record| record.settings.max_loss.is_some() || record.phase != Phase::Copying);
+        if self.is_moving() || may_fail_over {
             return Err("the data may change its node".into());
         }
         let volume = self.unmount(&at);

@@ -246,19 +246,16 @@ fn a_volume_moves_while_its_stack_is_removed() {
 }
 
 #[test]
-fn a_drain_refuses_host_paths_as_a_move_does() {
+fn a_groups_host_path_moves_unless_it_is_left_by_force() {
     let mut model = deployed(File {
         has_path: true,
         ..File::default()
     });
-    let refusal = "the bind mount of /srv/spool is not copied";
-    assert!(
-        model
-            .move_replica("app_db", &node(2))
-            .unwrap_err()
-            .contains(refusal)
-    );
-    assert!(model.evacuate(&node(1), false).unwrap_err().contains(refusal));
+    for target in [2, 1] {
+        model.move_replica("app_db", &node(target)).unwrap();
+        model.reach(Done);
+        model.assert_all_on(target);
+    }
     model.acknowledged.remove("/srv/spool");
     let state = model.world.state.clone();
     let forced = model.change_moves((&node(1), None), |_, all, ids| {

@@ -1,7 +1,8 @@
 //! Generated sequences of what operators do to a stack with data. No container may start on an empty or older copy, no volume may
-//! have two undeclared writers, no protection may end unasked, and a service that does not run says why.
+//! have two undeclared writers, replaced records must be kept, no protection may end unasked,
+//! and a service that does not run says why.
 //!
-//! `SHOAL_SEEDS` and `SHOAL_FIRST_SEED` choose the sequences. One that fails is shrunk before it is shown.
+//! `SHOAL_SEEDS` and `SHOAL_FIRST_SEED` choose the sequences. The first `SHOAL_SHRUNK` that fail are shrunk before they are shown.
 
 mod commands;
 mod data;
@@ -9,13 +10,15 @@ mod file;
 mod groups;
 mod model;
 mod protection;
+mod restores;
 
 use commands::Outcome;
 use file::{File, Tool};
 use model::{Model, node};
 use shoal_raft_objects::Availability;
 use shoal_tests_sim::plane::dice::Dice;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
@@ -60,7 +63,19 @@ enum Step {
     RestoreBackup(usize),
     SetBackup(&'static str),
     RenameVolume(Tool),
+    SecondStack(Tool),
     BootWithoutDisk,
+    FillDisk(usize),
+    DestroyDisk,
+    RevertDisk,
+    /// Begins a restore of the last backup.
+    RestoreData(Option<usize>),
+    InterruptedRestore {
+        node: Option<usize>,
+        stages: usize,
+        kills: bool,
+    },
+    GoBack,
 }
 
 /// A step, and the milliseconds until the next one.
@@ -78,7 +93,7 @@ fn generate(dice: &mut Dice) -> (File, Sequence) {
         let node = 1 + dice.below(3);
         let role = ["db", "db", "web", "worker"][dice.below(4)];
         let volume = ["app_data", "app_files"][dice.below(2)];
-        let step = match dice.below(if at == 0 { 6 } else { 54 }) {
+        let step = match dice.below(if at == 0 { 6 } else { 67 }) {
             0..=2 => Step::Deploy(Tool::Shoal),
             3 => Step::Deploy([Tool::Docker, Tool::Tied(node)][dice.below(2)]),
             4 => Step::InterruptedDeploy(dice.below(4)),
@@ -112,6 +127,17 @@ fn generate(dice: &mut Dice) -> (File, Sequence) {
             41..=44 => Step::SetBackup(if dice.chance(85) { "store" } else { "off" }),
             45 | 46 => Step::RenameVolume([Tool::Shoal, Tool::Docker][dice.below(2)]),
             47 | 48 => Step::BootWithoutDisk,
+            49 | 50 => Step::SecondStack([Tool::Shoal, Tool::Docker][dice.below(2)]),
+            51 => Step::FillDisk(node),
+            52 => Step::DestroyDisk,
+            53 | 54 => Step::RevertDisk,
+            55 | 56 => Step::RestoreData(dice.chance(50).then_some(node)),
+            57..=59 => Step::InterruptedRestore {
+                node: dice.chance(50).then_some(node),
+                stages: dice.below(3),
+                kills: dice.chance(50),
+            },
+            60 => Step::GoBack,
             _ => Step::Heal,
         };
         let longest = [0, 100, 1_000, 5_000, 5_000, 30_000][dice.below(6)];
@@ -194,6 +220,21 @@ impl Model {
             Step::SetBackup(target) => return self.set_backup(target),
             Step::RenameVolume(tool) => return self.rename_volume(tool),
             Step::BootWithoutDisk => return self.boot_without_disk(),
+            Step::SecondStack(tool) => return self.deploy_second_stack(tool),
+            Step::FillDisk(at) => self.full = Some(node(at)),
+            Step::DestroyDisk => return self.lose_volume(false),
+            Step::RevertDisk => return self.lose_volume(true),
+            Step::RestoreData(at) => {
+                return self
+                    .begin_restore(self.backup.clone(), at.map(node).as_ref())
+                    .map(drop);
+            }
+            Step::InterruptedRestore {
+                node: at,
+                stages,
+                kills,
+            } => return self.interrupt_restore(at.map(node).as_ref(), stages, kills),
+            Step::GoBack => return self.go_back(),
             Step::Heal => self.heal(),
             Step::NewLeader => self.world.change_leader(),
         }
@@ -205,7 +246,10 @@ impl Model {
         self.compose = None;
         self.heal();
         self.run(Duration::from_secs(2));
-        self.run_until(Duration::from_secs(40), |model| !model.is_moving());
+        self.run_until(Duration::from_secs(40), |model| {
+            !model.is_moving() && model.restoring.is_none()
+        });
+        assert!(self.restoring.is_none(), "the restore never ends");
         self.file.version += 1;
         self.deploy(Tool::Shoal, true, ALL)?;
         let replicas = self.file.specs(Tool::Shoal).len() - 1;
@@ -275,6 +319,25 @@ fn play(seed: u64, file: &File, steps: &[(Step, u64)]) -> Result<BTreeSet<&'stat
     }
 }
 
+/// Plays the seeds on all cores.
+fn play_all(seeds: Range<u64>) -> BTreeMap<u64, Result<BTreeSet<&'static str>, String>> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let play_seed = |seed| {
+        let (file, steps) = generate(&mut Dice::new(seed));
+        (seed, play(seed, &file, &steps))
+    };
+    std::thread::scope(|scope| {
+        let shares = (0..cores).map(|core| seeds.clone().skip(core).step_by(cores));
+        let threads: Vec<_> = shares
+            .map(|share| scope.spawn(move || Vec::from_iter(share.map(play_seed))))
+            .collect();
+        threads
+            .into_iter()
+            .flat_map(|thread| thread.join().unwrap())
+            .collect()
+    })
+}
+
 /// Leaves out steps for as long as the sequence still fails.
 fn shrink(seed: u64, file: &File, mut steps: Sequence, mut story: String) -> String {
     loop {
@@ -293,25 +356,26 @@ fn shrink(seed: u64, file: &File, mut steps: Sequence, mut story: String) -> Str
 
 #[test]
 fn no_sequence_loses_a_record_or_adds_a_writer() {
-    const SHRUNK_MAX: usize = 3;
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
     let (first, count) = (number("SHOAL_FIRST_SEED", 0), number("SHOAL_SEEDS", 50));
     let (mut seen, mut failed, mut stories) = (BTreeSet::new(), Vec::new(), String::new());
-    for seed in first..first + count {
-        let (file, steps) = generate(&mut Dice::new(seed));
-        match play(seed, &file, &steps) {
+    for (seed, outcome) in play_all(first..first + count) {
+        match outcome {
             Ok(more) => seen.extend(more),
             Err(story) => {
                 failed.push(seed);
-                if failed.len() <= SHRUNK_MAX {
+                if failed.len() as u64 <= number("SHOAL_SHRUNK", 3) {
+                    let (file, steps) = generate(&mut Dice::new(seed));
                     stories += &shrink(seed, &file, steps, story);
+                } else {
+                    println!("{story}");
                 }
             }
         }
     }
     assert!(failed.is_empty(), "seeds {failed:?} failed:\n{stories}");
     assert!(
-        count < 50 || seen.len() == 10,
+        count < 50 || seen.len() == 14,
         "the sequences did little: {seen:?}"
     );
 }

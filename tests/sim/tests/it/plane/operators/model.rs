@@ -1,6 +1,7 @@
 //! The world with disks, the leader's work on them, and the checks of what the containers find there.
 
 use super::file::{File, ROLE};
+use super::restores::{Stage, Version};
 use shoal_api_types::labels::VOLUME_GROUP;
 use shoal_node_core_cluster::volumes::survey::{self, Reports};
 use shoal_node_core_cluster::{explain, moves};
@@ -34,7 +35,16 @@ pub struct Model {
     pub seen: BTreeSet<&'static str>,
     pub standbys: Standbys,
     /// The last backup of `db`, by volume.
-    pub backup: BTreeMap<String, Vec<u64>>,
+    pub backup: Version,
+    pub restoring: Option<Stage>,
+    /// An interrupted restore rests until then.
+    pub retry_at: Time,
+    /// Acknowledged records that a restore or a promotion has replaced, by their volume, oldest first.
+    pub replaced: Vec<(String, Vec<u64>)>,
+    /// The volumes whose live copy is destroyed, and not replaced yet.
+    pub destroyed: BTreeSet<String>,
+    /// The node that has no room for a move or a restore.
+    pub full: Option<NodeId>,
     /// A user has turned on the backups of `db`, and has neither ended them nor removed its data.
     pub is_backed_up: bool,
     /// The volumes whose removal a node reports.
@@ -78,6 +88,11 @@ impl Model {
             seen: BTreeSet::new(),
             standbys: Standbys::default(),
             backup: BTreeMap::new(),
+            restoring: None,
+            retry_at: Time::ZERO,
+            replaced: Vec::new(),
+            destroyed: BTreeSet::new(),
+            full: None,
             is_backed_up: false,
             removed: BTreeSet::new(),
             next_tick: Time::ZERO,
@@ -104,6 +119,10 @@ impl Model {
             .hosts
             .get(node)
             .is_some_and(|host| host.alive && host.connected)
+    }
+
+    pub fn can_write(&self, node: &NodeId) -> bool {
+        self.is_reachable(node) && self.full.as_ref() != Some(node)
     }
 
     pub fn users(&self, name: &str) -> Vec<Task> {
@@ -196,7 +215,7 @@ impl Model {
             if self.world.now >= end {
                 return false;
             }
-            let had_work = has_work(&self.world);
+            let had_work = self.restoring.is_some() || has_work(&self.world);
             work_at = had_work.then(|| work_at.unwrap_or(self.world.now.after(WORK)));
             let has_standbys = !self.world.state.standbys().is_empty();
             if has_standbys && self.next_tick <= self.world.now {
@@ -221,6 +240,7 @@ impl Model {
             self.append();
             if work_at.take_if(|at| *at <= self.world.now).is_some() {
                 self.do_moves();
+                self.advance_restore();
             }
             if self.next_survey <= self.world.now {
                 self.look_around();
@@ -317,7 +337,9 @@ impl Model {
         self.check_kept();
         self.check_protected();
         for service in self.world.state.services().iter() {
-            if service.spec.mode.kind() == (ModeKind::Replicated { replicas: 1 }) {
+            if service.restoring.is_none()
+                && service.spec.mode.kind() == (ModeKind::Replicated { replicas: 1 })
+            {
                 let found = explain(&self.world.state, service);
                 let mut waiting = found.waiting.iter().chain(&found.failed);
                 let has_reason = waiting.any(|replica| !replica.reason.is_empty());
@@ -338,17 +360,17 @@ impl Model {
     }
 
     pub fn check_kept(&self) {
-        for (name, records) in &self.acknowledged {
-            let mut disks = self
-                .world
-                .hosts
-                .values()
-                .filter_map(|host| host.agent.disk.as_ref());
-            let is_kept = disks.any(|disk| disk.0.get(name).is_some_and(|volume| volume.records == *records));
-            let mut aside = self.standbys.nodes.values().flat_map(|node| &node.kept);
+        let live = self
+            .acknowledged
+            .iter()
+            .filter(|(name, _)| !self.destroyed.contains(*name));
+        for (name, records) in live {
+            assert!(self.is_kept(name, records), "no node has all records of {name}");
+        }
+        for (name, records) in &self.replaced {
             assert!(
-                is_kept || aside.any(|(_, own)| own == records),
-                "no node has all records of {name}"
+                self.is_kept(name, records),
+                "replaced records of {name} are not kept"
             );
         }
     }
@@ -418,6 +440,7 @@ impl Model {
         let copy = self.disk(target).get(name).map(|copy| copy.mark.clone());
         let (is_incoming, has_arrived) = (copy.as_ref() == Some(&incoming), copy.as_ref() == Some(&arrived));
         match moving.phase {
+            Copying | Syncing if !self.can_write(target) => return Err("no space left"),
             Preparing | Copying | Syncing => {
                 let original = original.ok_or("no such volume")?;
                 if (original.is_locked() && !is_ours)
@@ -443,6 +466,7 @@ impl Model {
                     name.clone(),
                     Volume {
                         mark: incoming,
+                        origins: original.origins.into_iter().chain(original.identity).collect(),
                         ..Volume::filled(records)
                     },
                 );

@@ -9,7 +9,6 @@ use shoal_api_types::swarm::PromoteRequest;
 use shoal_node_core_cluster::volumes::restore::Restore;
 use shoal_node_core_cluster::{moves, standby};
 use shoal_raft_objects::{MovePhase, NodeId};
-use shoal_tests_sim::plane::disk::Volume;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -44,23 +43,25 @@ impl Model {
         }
     }
 
-    fn continue_from(&mut self, name: &str, at: &NodeId) {
+    pub fn continue_from(&mut self, name: &str, at: &NodeId) {
         let records = self.disk(at)[name].records.clone();
-        self.acknowledged.insert(name.into(), records);
+        self.supersede(name, records);
         self.compose = None;
         self.abandoned
             .extend(self.users(name).into_iter().map(|task| task.id));
     }
 
-    fn subject(&self) -> Result<Subject, String> {
+    pub fn subject(&self) -> Result<Subject, String> {
         let service = self.world.service(self.file.db()).ok_or("no such service")?;
-        let set = moves::data_sets(&self.world.state, &service).remove(0);
+        let set = shoal_node_core_cluster::data::sets_of(&self.world.state, &service).remove(0);
         Ok(Subject {
             owner: service.spec.name,
             slot: set.slot,
             members: set.members.into_iter().map(|(name, _)| name).collect(),
             node_id: set.node.ok_or("no data")?.to_string(),
             volumes: set.volumes,
+            folders: set.folders,
+            stack: set.stack,
             ..Subject::default()
         })
     }
@@ -69,10 +70,10 @@ impl Model {
     pub fn run_backup(&mut self) -> Outcome {
         let (subject, mut saved) = (self.subject()?, BTreeMap::new());
         let at = NodeId::new(&subject.node_id);
-        if !self.is_reachable(&at) || self.is_promoting() {
+        if !self.is_reachable(&at) || self.is_promoting() || self.restoring.is_some() {
             return Err("unreachable".into());
         }
-        for name in subject.volumes {
+        for name in subject.volumes.into_iter().chain(subject.folders) {
             let records = self
                 .disk(&at)
                 .get(&name)
@@ -92,7 +93,8 @@ impl Model {
     /// `shoal backup restore --force`, with the members scaled to 0 meanwhile.
     pub fn restore_backup(&mut self, at: &NodeId) -> Outcome {
         let subject = self.subject()?;
-        if self.backup.is_empty() || !self.backup.keys().eq(&subject.volumes) {
+        let names = subject.folders.iter().chain(&subject.volumes);
+        if self.restoring.is_some() || self.backup.is_empty() || !self.backup.keys().eq(names) {
             return Err("there is no backup of these volumes".into());
         }
         subject.members.iter().for_each(|name| self.scale(name, 0));
@@ -104,14 +106,15 @@ impl Model {
 
     fn replace_volumes(&mut self, subject: &Subject, at: &NodeId) -> Outcome {
         let state = self.world.state.clone();
-        let restore = Restore::new(&state, subject, &subject.volumes);
+        let names = Vec::from_iter(self.backup.keys().cloned());
+        let restore = Restore::new(&state, subject, &names);
         restore.nodes(Some(at))?;
-        if !self.is_reachable(at) || subject.volumes.iter().any(|name| self.is_in_use(name, at)) {
+        if !self.can_write(at) || names.iter().any(|name| self.is_in_use(name, at)) {
             return Err("in use".into());
         }
         self.store(restore.writes(at)?);
         for (name, records) in self.backup.clone() {
-            self.disk(at).insert(name.clone(), Volume::filled(records));
+            self.replace(&name, at, records);
             self.continue_from(&name, at);
         }
         self.seen.insert("backup restored");
