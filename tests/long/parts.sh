@@ -38,7 +38,7 @@ part_older-builds() { previous_release=35de54590e9b7c3a07ea26942cc5b69c06c39249 
 # Stalls, cuts off, stops and upgrades daemons under HTTP load, and partitions an at-most-once service (SHOAL_ROUNDS=50).
 part_failures() {
   use_previous_release
-  SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failures::
+  SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failures:: managers_behind_nat
 }
 
 # Cuts each stream by a restart and by a kill: with both clients, locally, over ssh and through another node.
@@ -187,6 +187,13 @@ part_recovery() {
   use_postgres_image
   SHOAL_TEST_SEAWEEDFS=$tools/seaweedfs/bin/weed \
     cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: backup_jobs::
+}
+
+# Backs up, lists, restores and recovers the data of stacks, also with failing disks and killed daemons.
+part_data() {
+  use_previous_release
+  use_postgres_image
+  cargo_test tests/cluster --ignored --skip=::data:: data::
 }
 
 # Checks that sequences of deploys, drains, moves, restores, prunes and outages on three nodes lose no record, and that `shoal status`

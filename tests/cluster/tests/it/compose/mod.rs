@@ -25,7 +25,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
-const DEPLOY: &str = "deploy --timeout 3m";
+pub(crate) const DEPLOY: &str = "deploy --timeout 3m";
 
 const APP: &str = r#"
 x-quick: &quick
@@ -79,13 +79,13 @@ configs: {c: {file: conf}}
 "#;
 
 /// A project's directory, and the host on which its commands run.
-struct Project<'a> {
-    host: &'a Host,
-    dir: PathBuf,
+pub(crate) struct Project<'a> {
+    pub(crate) host: &'a Host,
+    pub(crate) dir: PathBuf,
 }
 
 impl<'a> Project<'a> {
-    fn new(host: &'a Host, name: &str, file: &str) -> Project<'a> {
+    pub(crate) fn new(host: &'a Host, name: &str, file: &str) -> Project<'a> {
         let dir = host.dir().join("projects").join(name);
         let plugins = dir.with_extension("docker").join("cli-plugins");
         fs::create_dir_all(&plugins).unwrap();
@@ -104,7 +104,7 @@ impl<'a> Project<'a> {
         Project { host, dir }
     }
 
-    fn inside(&self, mut command: Command, line: &str) -> Command {
+    pub(crate) fn inside(&self, mut command: Command, line: &str) -> Command {
         command
             .args(line.split(' '))
             .current_dir(&self.dir)
@@ -112,34 +112,34 @@ impl<'a> Project<'a> {
         command
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub(crate) fn command(&self, line: &str) -> Command {
         self.inside(self.host.shoal_command(&["stack"]), line)
     }
 
-    fn docker(&self, line: &str) -> String {
+    pub(crate) fn docker(&self, line: &str) -> String {
         run_ok(&mut self.inside(self.host.docker_command(&[]), line))
     }
 
     /// Runs `shoal stack LINE`, and checks its exit status and output.
     #[track_caller]
-    fn expect(&self, line: &str, status: i32, phrases: &[&str]) {
+    pub(crate) fn expect(&self, line: &str, status: i32, phrases: &[&str]) {
         check_output(line, run(&mut self.command(line)), status, phrases);
     }
 
-    fn await_log(&self, phrase: &str) {
+    pub(crate) fn await_log(&self, phrase: &str) {
         shoal_tests_harness::eventually(phrase, std::time::Duration::from_secs(30), || {
             run_ok(&mut self.command("logs")).contains(phrase).then_some(())
         });
     }
 
-    fn edit(&self, name: &str, old: &str, new: &str) {
+    pub(crate) fn edit(&self, name: &str, old: &str, new: &str) {
         let text = fs::read_to_string(self.dir.join(name)).unwrap();
         assert!(text.contains(old), "{name} lacks {old}");
         fs::write(self.dir.join(name), text.replace(old, new)).unwrap();
     }
 
     /// The services that got a new task during `work`.
-    fn restarted_by(&self, work: impl FnOnce()) -> Vec<String> {
+    pub(crate) fn restarted_by(&self, work: impl FnOnce()) -> Vec<String> {
         let stack = self.dir.file_name().unwrap().display();
         let tasks = || self.docker(&format!("stack ps --format {{{{.Name}}}}.{{{{.ID}}}} {stack}"));
         let before = tasks();
@@ -154,7 +154,7 @@ impl<'a> Project<'a> {
 }
 
 #[track_caller]
-fn check_output(line: &str, output: Output, status: i32, phrases: &[&str]) {
+pub(crate) fn check_output(line: &str, output: Output, status: i32, phrases: &[&str]) {
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     println!("$ shoal {line}\n{text}");
     assert_eq!(output.status.code(), Some(status), "{line}");

@@ -2,6 +2,7 @@
 
 use super::example::{await_page, order, shop};
 use super::{DEPLOY, Project, check_output};
+use crate::data::{empty_host, join};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, S3Server, Tool, World, busybox_tar, eventually, require, run, run_ok};
 use std::fs;
@@ -50,19 +51,6 @@ fn backup(host: &Host, line: &str, status: i32, phrases: &[&str]) {
         status,
         phrases,
     );
-}
-
-fn empty_host(world: &mut World, name: &str) -> Host {
-    let mut host = world.host();
-    host.name = name.into();
-    host.install(Tool::Restic);
-    host.start();
-    host
-}
-
-fn join(host: &Host, manager: &Host, role: &str) {
-    let token = manager.docker_ok(&["swarm", "join-token", "-q", role]);
-    host.docker_ok(&["swarm", "join", "--token", &token, &manager.address]);
 }
 
 fn await_waiting(host: &Host, service: &str) {

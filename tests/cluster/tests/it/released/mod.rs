@@ -6,7 +6,7 @@
 //! `SHOAL_TEST_BIN=FOLDER SHOAL_RELEASED=FILE cargo test -p shoal-tests-cluster --test it -- --ignored make_the_data`
 
 mod backup_files;
-mod commands;
+pub mod commands;
 mod one_host;
 mod sample;
 mod shop;

@@ -59,8 +59,24 @@ fn the_cluster_of_2edc93c9_opens_and_continues_its_backups() {
         "200",
     );
     check_lease(&[&manager, &worker]);
+    let tasks = || {
+        ok(
+            &manager,
+            "service ps -q -f desired-state=running site_db site_files site_dumped",
+        )
+    };
+    let before = tasks();
     continue_backups(&sample, &manager);
     await_new_standby_point(&manager);
+    await_output(
+        command(&manager, "data ls --format {{.Name}}:{{.Protection}}"),
+        "site_db.1:protected site_dumped.1:protected site_files.1:protected",
+    );
+    assert_eq!(
+        sorted_lines(&shoal(&manager, "data ls site_db --format {{.Kind}}")),
+        ["live", "snapshot", "snapshot", "snapshot", "standby"]
+    );
+    assert_eq!(tasks(), before);
 
     shoal(&manager, "service start site_halted");
     await_exec(&manager, "site_halted.1", "echo runs", "runs");
