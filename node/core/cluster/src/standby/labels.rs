@@ -3,8 +3,9 @@
 use super::{
     follow_volumes, has_failed, is_lost, is_source_broken, members, owned_by, owner_has_data, remove,
 };
+use crate::data::{DataSet, sets_among, sets_of};
 use crate::draft::Draft;
-use crate::moves::{DataSet, data_sets, has_data};
+use crate::moves::has_data;
 use crate::volumes::{self, records};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::StandbyOptions;
@@ -38,9 +39,9 @@ fn combine(a: Settings, b: Settings) -> Settings {
     }
 }
 
-/// Creates or updates the records of the service's data sets.
-pub(super) fn apply(draft: &mut Draft<'_>, service: &Service, ids: &mut dyn IdSource) {
-    for set in data_sets(draft.committed(), service) {
+/// Creates or updates the records of the services' data sets.
+pub(super) fn apply(draft: &mut Draft<'_>, services: &[&Arc<Service>], ids: &mut dyn IdSource) {
+    for set in sets_among(draft.committed(), services) {
         for record in records_for(draft.state(), &set, ids).unwrap_or_default() {
             draft.put_standby(record);
         }
@@ -104,7 +105,7 @@ fn belongs_to_other(state: &State, record: &Standby, set: &DataSet) -> bool {
         let service = state
             .service_named(&first.0)
             .filter(|service| settings(service).is_some());
-        let mut sets = service.into_iter().flat_map(|service| data_sets(state, service));
+        let mut sets = service.into_iter().flat_map(|service| sets_of(state, service));
         sets.any(|own| own.members.contains(first) && overlaps(record, &own))
     })
 }

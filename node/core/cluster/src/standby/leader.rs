@@ -141,15 +141,13 @@ pub(crate) fn advance(draft: &mut Draft<'_>, memory: &mut Memory, ids: &mut dyn 
         changed.services.extend(record.service_names());
         changed.records.insert(record.id.clone());
     }
-    for service in changed
+    let services: Vec<_> = changed
         .services
         .iter()
         .filter_map(|name| view.service_named(name))
-    {
-        if labels::settings(service).is_some() || moves::joins_others(service) {
-            labels::apply(draft, service, ids);
-        }
-    }
+        .filter(|service| labels::settings(service).is_some() || moves::joins_others(service))
+        .collect();
+    labels::apply(draft, &services, ids);
     let due = memory.timers.iter().filter(|(_, at)| **at <= draft.now);
     changed.records.extend(due.map(|(id, _)| id.clone()));
     for id in &changed.records {
