@@ -2,7 +2,7 @@
 //!
 //! A record outlives tasks, services, stacks and its node. It needs [`FeatureLevel::V5`](crate::FeatureLevel::V5) on all managers.
 
-use crate::{Meta, NodeId, Time, VolumeId};
+use crate::{Meta, NodeId, Task, Time, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +34,9 @@ pub struct Volume {
     /// Only while it is `Current`: its node does not find it, and has not reported its removal.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub missing: bool,
+    /// Only while it is `missing`: the node has the volume, but from before its newest backup.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reverted: bool,
 }
 
 /// A service's use of a volume or host path.
@@ -46,6 +49,8 @@ pub struct DataMember {
     /// In the container. Empty for a generated name, and for data that the service only follows.
     pub path: String,
     pub writes: bool,
+    /// Its image's repository, by which it is recognised under another name.
+    pub program: String,
     /// Its labels for backups and standby copies.
     pub policy: BTreeMap<String, String>,
 }
@@ -110,8 +115,13 @@ pub struct VolumeQuery {
     /// Subpaths to examine, of volumes in `names`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub folders: Vec<FolderQuery>,
-    /// Volumes among `names` that were removed are reported too. Earlier managers would take them for existing ones.
+    /// Data that was removed or has a substitute is reported too. Earlier managers would take it for existing data.
     pub removals: bool,
+    /// The node first takes whatever it has under `names` for the data, even a [substitute](FoundVolume::substitute).
+    pub accept: bool,
+    /// The task that a change would create. The node reports only the data that its image would leave behind.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub successor: Option<Box<Task>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -149,6 +159,16 @@ pub struct FoundVolume {
     pub writers: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub folders: Vec<FoundFolder>,
-    /// It does not exist, because the daemon has removed it. See [`VolumeQuery::removals`].
+    /// It does not exist, because the daemon has removed it, or a user has deleted the folder. See [`VolumeQuery::removals`].
     pub removed: bool,
+    /// It is not the one that the node knew under this name. See [`VolumeQuery::removals`].
+    pub substitute: bool,
+    /// For a path: the same without symbolic links.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub real_path: String,
+    /// The objection to a [`VolumeQuery::successor`].
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub refusal: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backups: Option<shoal_api_types::transfer::BackupCount>,
 }

@@ -55,6 +55,9 @@ pub struct VolumeRecord {
     pub last_used_at: Option<Timestamp>,
     /// The last user's stack.
     pub stack: String,
+    /// The copy is the current one, but its node does not find it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub missing: bool,
 }
 
 /// Body of `POST /shoal/volume-records/plan`.

@@ -70,9 +70,14 @@ async fn show(s: &Session, m: &ArgMatches) -> Result<u8> {
         let used = record
             .last_used_at
             .map(|at| ago((at.unix_nanos() / 1_000_000_000) as i64));
+        let state = if record.missing {
+            "missing"
+        } else {
+            record.state.name()
+        };
         json!({
             "Copy": format!("{}/{}", node_of(record), record.name), "Name": record.name, "Node": node_of(record),
-            "State": record.state.name(), "Epoch": record.epoch.to_string(), "LastUser": record.last_user,
+            "State": state, "Epoch": record.epoch.to_string(), "LastUser": record.last_user,
             "Since": used.unwrap_or_default(), "Stack": record.stack,
         })
     };

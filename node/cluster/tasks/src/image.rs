@@ -63,6 +63,51 @@ pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<Option<String>, 
     Ok(id)
 }
 
+/// The `VOLUME`s of the image that [`ensure`] would fetch. It pulls no layers from a registry, and changes no tag.
+pub async fn declared_volumes(runner: &TaskRunner, task: &Task) -> Result<Vec<String>> {
+    let name = image_name(shoal_raft_objects::image_of(&task.spec));
+    let (id, remote) = match task.image.as_deref().and_then(ServiceImage::resolved) {
+        Some(image) => match for_machine(image, &Platform::machine()) {
+            Some(own) if own.origin == TagOrigin::Built || image.digest.is_empty() => {
+                (Some(own.id.as_str()), None)
+            }
+            own => (
+                own.map(|own| own.id.as_str()),
+                Some(format!("{name}@{}", image.digest)),
+            ),
+        },
+        None => (Some(name), name.contains('@').then(|| name.to_owned())),
+    };
+    let id = match (id, remote) {
+        (Some(id), _) if runner.images.find(id).is_ok() => id,
+        (Some(id), None) => {
+            let others = Arc::new(PeerNodes::new(runner.peers()));
+            runner
+                .images
+                .bring(id, None, others, task.service_id.as_str())
+                .await?;
+            id
+        }
+        (_, remote) => {
+            let auth = task.spec.pull_auth().and_then(|header| decode(header));
+            let remote = remote.as_deref().unwrap_or(name);
+            return with_logins(runner, name, auth, |auth| {
+                runner.images.remote_volumes(remote, auth)
+            })
+            .await;
+        }
+    };
+    Ok(runner
+        .images
+        .find(id)?
+        .config
+        .config
+        .volumes
+        .keys()
+        .cloned()
+        .collect())
+}
+
 /// Whether this node's disk failed, which neither another login nor another node would change.
 fn is_storage(error: &Error) -> bool {
     let cause = error.source.as_deref().and_then(|source| source.downcast_ref());

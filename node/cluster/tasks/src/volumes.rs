@@ -5,7 +5,7 @@ use crate::runner::fatal;
 use async_trait::async_trait;
 use shoal_api_types::container::{ContainerInspect, CreateRequest};
 use shoal_api_types::event::STACK;
-use shoal_api_types::labels::{Affinity, ServiceOptions};
+use shoal_api_types::labels::ServiceOptions;
 use shoal_api_types::mount::MountType;
 use shoal_node_agent::{Peers, TaskError};
 use shoal_node_core_host::data;
@@ -19,6 +19,9 @@ fn temporary(error: impl std::fmt::Display) -> TaskError {
 }
 
 pub async fn query(runner: &TaskRunner, query: &VolumeQuery) -> Result<Vec<FoundVolume>, TaskError> {
+    if let Some(task) = &query.successor {
+        return check_successor(runner, task).await;
+    }
     if query.adopt {
         let services = BTreeSet::from_iter(query.services.clone());
         adopt(runner, move |service, _, _| services.contains(service)).await?;
@@ -41,19 +44,42 @@ pub async fn query(runner: &TaskRunner, query: &VolumeQuery) -> Result<Vec<Found
 
 /// Refuses an image whose `VOLUME`s would take the replica off its data.
 pub async fn check_image(runner: &TaskRunner, task: &Task, image_id: Option<&str>) -> Result<(), TaskError> {
-    let (service, volumes) = (&task.service.name, &runner.inventory.volumes);
     if !data::is_guarded(&task.service.labels) || task.job_iteration.is_some() {
         return Ok(());
     }
     let name = shoal_node_core_host::task::image_name(image_of(&task.spec));
     let image = runner.images.find(image_id.unwrap_or(name)).map_err(fatal)?;
-    let declared: BTreeSet<String> = image
-        .config
-        .config
-        .volumes
-        .keys()
-        .map(|path| data::absolute(path))
-        .collect();
+    let declared = image.config.config.volumes.keys().cloned().collect();
+    match left_by_image(runner, task, declared).await? {
+        Some(left) => Err(fatal(left.refusal)),
+        None => Ok(()),
+    }
+}
+
+/// The same check for a task whose spec is not stored yet.
+async fn check_successor(runner: &TaskRunner, task: &Task) -> Result<Vec<FoundVolume>, TaskError> {
+    let predecessor = runner.engine.predecessor(&task.service.name, task.slot);
+    if predecessor.is_some_and(|old| old.volumes.is_empty()) {
+        return Ok(Vec::new());
+    }
+    match crate::image::declared_volumes(runner, task).await {
+        Ok(declared) => Ok(Vec::from_iter(left_by_image(runner, task, declared).await?)),
+        // The task will report it.
+        Err(error) => {
+            tracing::debug!(service = task.service.name, %error, "could not examine an image");
+            Ok(Vec::new())
+        }
+    }
+}
+
+/// The first data with files that an image with these `VOLUME`s would leave behind.
+async fn left_by_image(
+    runner: &TaskRunner,
+    task: &Task,
+    declared: Vec<String>,
+) -> Result<Option<FoundVolume>, TaskError> {
+    let (service, volumes) = (&task.service.name, &runner.inventory.volumes);
+    let declared: BTreeSet<String> = declared.iter().map(|path| data::absolute(path)).collect();
     let (predecessor, mut existing) = (runner.engine.predecessor(service, task.slot), Vec::new());
     if predecessor.is_none() && !declared.is_empty() {
         let query = VolumeQuery {
@@ -69,17 +95,12 @@ pub async fn check_image(runner: &TaskRunner, task: &Task, image_id: Option<&str
             names: vec![name],
             ..VolumeQuery::default()
         };
-        if volumes
-            .survey(&query)
-            .await
-            .map_err(temporary)?
-            .iter()
-            .any(|found| !found.empty)
-        {
-            return Err(fatal(refusal));
+        let found = volumes.survey(&query).await.map_err(temporary)?;
+        if let Some(found) = found.into_iter().find(|found| !found.empty) {
+            return Ok(Some(FoundVolume { refusal, ..found }));
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Comes before anything that can fail the task: enough failures remove the predecessor, and its anonymous volumes with it.
@@ -118,6 +139,7 @@ pub async fn prepare(
 ) -> Result<Vec<VolumeHold>, TaskError> {
     let holds = hold_existing(runner, task).await?;
     check_versions(runner, task).await?;
+    check_backup_counts(runner, task).await?;
     check_image(runner, task, image_id).await?;
     volumes::set_bind_creation(task, &mut request.host_config);
     if volumes::generates_names(task) {
@@ -137,13 +159,13 @@ pub async fn prepare(
 /// The managers expect no data in these mounts: they are new, or a user has released them.
 async fn accept_new(runner: &TaskRunner, task: &Task, request: &CreateRequest) {
     let options = ServiceOptions::of(&task.service.labels);
-    if task.slot == 0 || options.affinity == Affinity::None {
+    if task.slot == 0 {
         return;
     }
     for mount in request.host_config.mounts.iter() {
-        let name = mount.source.trim_end_matches('/');
-        let is_folder = mount.kind == MountType::Bind && !mount.read_only && options.group.is_some();
-        if (is_folder || mount.kind == MountType::Volume)
+        let folder = data::data_folder(mount, &options).filter(|_| !mount.read_only);
+        let is_named = mount.kind == MountType::Volume && !mount.source.is_empty();
+        if let Some(name) = folder.or(is_named.then_some(mount.source.as_str()))
             && task.existing_volumes.iter().all(|own| own != name)
         {
             runner.inventory.volumes.accept(name).await;
@@ -193,6 +215,22 @@ async fn check_versions(runner: &TaskRunner, task: &Task) -> Result<(), TaskErro
             "volume {name} on this node is older than its standby copy: see `shoal service standby`"
         ))),
     }
+}
+
+async fn check_backup_counts(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
+    if task.backup_counts.is_empty() {
+        return Ok(());
+    }
+    let (table, required) = (
+        runner.inventory.volumes.table().clone(),
+        task.backup_counts.clone(),
+    );
+    let reverted = tokio::task::spawn_blocking(move || table.find_reverted(&required)).await;
+    reverted.map_err(temporary)?.map_or(Ok(()), |name| {
+        Err(TaskError::NodeFault(format!(
+            "volume {name} on this node is older than its newest backup: see `shoal status`"
+        )))
+    })
 }
 
 /// Also those that were adopted after the task was created.

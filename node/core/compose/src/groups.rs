@@ -1,10 +1,11 @@
 //! Which services belong on one node: those connected by a local volume, a writable host path or a network namespace.
 
 use shoal_api_types::labels::{Affinity, NETWORK_OF, ServiceOptions};
-use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, ServiceSpec};
-use shoal_node_core_cluster::volumes::{is_local, is_system_path};
+use shoal_node_core_cluster::data::take_group;
+use shoal_node_core_cluster::volumes::is_local;
 pub(crate) use shoal_node_core_host::data::bound_device;
+use shoal_node_core_host::data::data_folder;
 use std::path::Path;
 
 /// A local volume or a host path that a service mounts.
@@ -12,7 +13,7 @@ pub(crate) struct Data<'a> {
     /// A path begins with a slash.
     pub name: &'a str,
     pub writes: bool,
-    /// The path is the `device` of a volume, which the scheduler does not look into.
+    /// The path is the `device` of a volume, which the scheduler of 0.4.0 does not look into.
     pub is_device: bool,
 }
 
@@ -42,21 +43,14 @@ impl Data<'_> {
 
 pub(crate) fn data(spec: &ServiceSpec) -> Vec<Data<'_>> {
     let options = ServiceOptions::of(&spec.labels);
-    let mut all = Vec::new();
-    for mount in spec.task_template.mounts() {
-        let device = bound_device(mount);
-        let data = Data {
-            name: device.unwrap_or(&mount.source).trim_end_matches('/'),
+    let all = spec.task_template.mounts().filter_map(|mount| {
+        Some(Data {
+            name: data_folder(mount, &options).or(is_local(mount).then_some(mount.source.as_str()))?,
             writes: !mount.read_only,
-            is_device: device.is_some(),
-        };
-        let is_data = match mount.kind == MountType::Bind || data.is_device {
-            true => !is_system_path(data.name) && !options.is_shared_path(data.name) && !data.is_template(),
-            false => is_local(mount),
-        };
-        all.extend(is_data.then_some(data));
-    }
-    all
+            is_device: bound_device(mount).is_some(),
+        })
+    });
+    all.collect()
 }
 
 pub(crate) fn is_global(spec: &ServiceSpec) -> bool {
@@ -104,11 +98,7 @@ pub(crate) fn components(specs: &[&ServiceSpec]) -> Vec<Vec<usize>> {
     let mut left: Vec<usize> = (0..specs.len()).collect();
     let mut all = Vec::new();
     while let Some(first) = left.pop() {
-        let (mut members, mut next) = (vec![first], 0);
-        while let Some(&member) = members.get(next) {
-            members.extend(left.extract_if(.., |other| are_connected(member, *other)));
-            next += 1;
-        }
+        let mut members = take_group(first, &mut left, |a, b| are_connected(*a, *b));
         members.sort_unstable();
         all.push(members);
     }

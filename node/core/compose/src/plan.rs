@@ -47,7 +47,11 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
         .collect();
     let mut findings = placement::apply(stack, cluster, tasks, &mut specs);
     for spec in &mut specs {
-        match protection::deploy(cluster.service(&spec.name).map(|old| &old.spec), spec) {
+        let old = cluster.service(&spec.name).map(|old| {
+            let was_rolled_back = crate::replicas::update_state(old).starts_with("rollback");
+            protection::with_declared(&old.spec, old.previous_spec.as_ref(), was_rolled_back)
+        });
+        match protection::deploy(old.as_ref(), spec) {
             Ok(kept) => findings
                 .notes
                 .extend(kept.map(|note| Finding::new(&spec.name, note))),

@@ -3,10 +3,7 @@
 use crate::placement::{constraints_mut, earlier_tie, is_compose, needs_tie, share_among_replicas};
 use crate::stack::dependencies;
 use crate::{Finding, Findings, groups, names, revision};
-use shoal_api_types::labels::{
-    COMPOSE, SHARED_PATHS, STACK_DATA_NODE, ServiceOptions, Shared, VOLUME_AFFINITY, VOLUME_FOLLOW,
-    VOLUME_GROUP, VOLUME_SHARED,
-};
+use shoal_api_types::labels::{ServiceOptions, Shared};
 use shoal_api_types::swarm::{Service, ServiceSpec};
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_schedule::cron;
@@ -91,27 +88,12 @@ fn target(current: &ServiceSpec, previous: &ServiceSpec, keep_groups: bool) -> S
     if !is_compose(current) {
         return spec;
     }
-    let is_takeover = !is_compose(previous);
-    let same_data = sources(current) == sources(previous);
-    let is_strict = current
-        .labels
-        .get(VOLUME_AFFINITY)
-        .is_some_and(|affinity| affinity == "strict");
-    let regroups = is_takeover || (keep_groups && same_data);
-    for (key, is_kept) in [
-        (COMPOSE, true),
-        (STACK_DATA_NODE, true),
-        (VOLUME_AFFINITY, is_strict),
-        (VOLUME_SHARED, is_takeover),
-        (SHARED_PATHS, is_takeover),
-        (VOLUME_GROUP, regroups),
-        (VOLUME_FOLLOW, regroups),
-    ] {
-        if let Some(value) = current.labels.get(key).filter(|_| is_kept) {
-            spec.labels.insert(key.into(), value.clone());
-        }
-    }
-    if is_takeover {
+    protection::keep_placement(
+        current,
+        &mut spec,
+        keep_groups && sources(current) == sources(previous),
+    );
+    if !is_compose(previous) {
         share_among_replicas(&mut spec);
         if earlier_tie(previous, current).is_some() && !needs_tie(&spec) {
             constraints_mut(&mut spec).pop();

@@ -31,6 +31,37 @@ impl Images {
         Ok(Digest::of(&session.manifest(tag).await?.0))
     }
 
+    /// The configuration of the image that a pull on this machine would fetch.
+    pub async fn remote_config(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<ConfigFile> {
+        let name = name.clone().or_latest();
+        let (registries, endpoints) = self.endpoints();
+        let session = Session::open(&name, Access::Pull, auth, &registries, &endpoints).await?;
+        let mut which = name.tag_or_digest().to_owned();
+        // An index, and then one of its manifests.
+        for _ in 0..2 {
+            let (text, kind) = session.manifest(&which).await?;
+            let index = match Document::parse(&text, kind.split(';').next().unwrap_or_default().trim())? {
+                Document::Index(index) => index,
+                Document::Manifest(manifest) => {
+                    return ConfigFile::parse(&session.small_blob(&manifest.config, CONFIG_MAX).await?);
+                }
+            };
+            let rank = |own: &Descriptor| {
+                Some((
+                    Platform::machine().rank(own.platform.as_ref()?)?,
+                    own.digest.to_string(),
+                ))
+            };
+            match index.manifests.iter().filter_map(rank).min() {
+                Some((_, digest)) => which = digest,
+                None => break,
+            }
+        }
+        Err(Error::NotFound(format!(
+            "{name} has no manifest for this machine"
+        )))
+    }
+
     /// Asks the registry itself, not its mirrors: the answer pins services.
     pub async fn distribution(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<Distribution> {
         let name = name.clone().or_latest();

@@ -2,6 +2,8 @@
 
 use crate::error::{Error, Result, io};
 use parking_lot::Mutex;
+use rustix::fs::{AtFlags, CWD, StatxFlags};
+use serde::{Deserialize, Serialize};
 use shoal_node_core_host::binds;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -17,10 +19,25 @@ const THREADS_MAX: usize = 256;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct HostPath {
     pub on_network: bool,
-    /// An empty directory, or neither a directory nor a regular file.
+    /// A directory with nothing but `lost+found`, or neither a directory nor a regular file.
     pub empty: bool,
     /// Boot id, device and inode.
     pub identity: String,
+    /// Without symbolic links.
+    pub real: String,
+    pub origin: Origin,
+}
+
+/// The properties of data by which it is recognised after a reboot. An empty one is unknown.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Origin {
+    /// It differs for a new directory or volume of the same name.
+    pub stamp: String,
+    /// The mount point of its file system.
+    pub mount: String,
+    /// The stamp of that file system's root.
+    pub disk: String,
 }
 
 type Outcome = Result<Option<HostPath>>;
@@ -74,7 +91,8 @@ impl HostPaths {
     }
 }
 
-fn read(path: &str) -> std::io::Result<Option<HostPath>> {
+/// Blocks.
+pub(crate) fn read(path: &str) -> std::io::Result<Option<HostPath>> {
     let real = match std::fs::canonicalize(path) {
         Ok(real) => real,
         // No file can have such a name either.
@@ -101,19 +119,53 @@ fn read(path: &str) -> std::io::Result<Option<HostPath>> {
     let metadata = std::fs::metadata(&real)?;
     // Opening it mounts what autofs has there, so the mount table is read afterwards. An unreadable directory may have files.
     let empty = match metadata.is_dir() {
-        true => std::fs::read_dir(&real).is_ok_and(|mut entries| entries.next().is_none()),
+        true => std::fs::read_dir(&real).is_ok_and(|mut entries| {
+            entries.all(|entry| entry.is_ok_and(|entry| entry.file_name() == "lost+found"))
+        }),
         false => !metadata.is_file(),
     };
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+    let real = real.to_string_lossy().into_owned();
+    let mount = binds::mounted_at(&mount_table()?, &real);
+    let on_network = mount.as_ref().is_some_and(|mount| mount.is_network());
+    let mount = mount.map(|mount| mount.point).unwrap_or_default();
     Ok(Some(HostPath {
-        on_network: is_on_network(&real.to_string_lossy())?,
+        on_network,
+        origin: Origin {
+            // Editors replace files, and servers their sockets.
+            stamp: if metadata.is_dir() {
+                stamp(&real)
+            } else {
+                String::new()
+            },
+            disk: stamp(&mount),
+            mount,
+        },
+        real,
         empty,
         identity: format!("{}:{}:{}", boot.trim(), metadata.dev(), metadata.ino()),
     }))
 }
 
+/// The inode and its time of birth: inodes are reused, and the roots of all ext4 disks have the same.
+fn stamp(path: &str) -> String {
+    let found = rustix::fs::statx(CWD, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::BTIME);
+    found
+        .map(|own| {
+            format!(
+                "{}:{}.{}",
+                own.stx_ino, own.stx_btime.tv_sec, own.stx_btime.tv_nsec
+            )
+        })
+        .unwrap_or_default()
+}
+
+pub(crate) fn mount_table() -> std::io::Result<String> {
+    shoal_node_os::file::read_text("/proc/self/mountinfo")
+}
+
 fn is_on_network(path: &str) -> std::io::Result<bool> {
-    let table = shoal_node_os::file::read_text("/proc/self/mountinfo")?;
+    let table = mount_table()?;
     Ok(binds::mounted_at(&table, path).is_some_and(|mount| mount.is_network()))
 }
 

@@ -1,7 +1,8 @@
 //! Which of a cluster's volumes and host paths this node has. Absence may let a task start without data, so doubt is an error.
 
 use crate::api::Volumes;
-use crate::error::{Error, Result, blocking};
+use crate::error::{Error, Result, blocking, io};
+use crate::host_paths::{HostPath, mount_table};
 use crate::locks::Hold;
 use crate::table::{Volume, VolumeTable};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -21,6 +22,11 @@ const PATHS_TOGETHER: usize = 16;
 impl Volumes {
     /// The volumes and paths of the query that exist, sorted by name.
     pub async fn survey(&self, query: &VolumeQuery) -> Result<Vec<FoundVolume>> {
+        if query.accept {
+            for name in &query.names {
+                self.accept(name).await;
+            }
+        }
         let deadline = Instant::now() + TIMEOUT;
         let (paths, names): (BTreeSet<String>, BTreeSet<String>) = query
             .names
@@ -30,6 +36,7 @@ impl Volumes {
         let (table, services) = (self.table.clone(), BTreeSet::from_iter(query.services.clone()));
         // The table's lock is held during syncs.
         let (known, unknown) = blocking(move || {
+            let _settled = table.locks.switching.lock();
             let mut known = table.list();
             known.retain(|volume| {
                 names.contains(&volume.name)
@@ -63,7 +70,11 @@ impl Volumes {
         self.table.add_writers(&mut all);
         let (table, removals) = (self.table.clone(), query.removals);
         let mut all = blocking(move || {
-            all.retain(|found| table.recognize(found));
+            let mounts = mount_table().map_err(io("read", "the mount table"))?;
+            for found in all.iter_mut().filter(|found| !found.name.starts_with('/')) {
+                found.substitute = !table.recognize_volume(&found.name, found.empty, &mounts);
+            }
+            all.retain(|found| removals || !(found.substitute || found.removed));
             for name in unknown
                 .into_iter()
                 .filter(|name| removals && table.was_removed(name))
@@ -106,19 +117,46 @@ impl Volumes {
 
     /// Takes this volume or host path for a task's data, even if it is empty and has replaced another.
     pub async fn accept(&self, name: &str) {
-        let mut folder = None;
-        if name.starts_with('/') {
-            folder = self
-                .host_paths
-                .examine(name, Instant::now() + TIMEOUT)
-                .await
-                .ok()
-                .flatten();
+        let folder = match name.starts_with('/') {
+            true => Some(self.examine_or_parent(name).await),
+            false => None,
+        };
+        let (table, name) = (self.table.clone(), name.to_owned());
+        let accept = move || match folder {
+            Some(folder) => table.accept_folder(&name, &folder),
+            None => table.accept(&name),
+        };
+        // The traces log their own failures.
+        let _ = tokio::task::spawn_blocking(accept).await;
+    }
+
+    /// Of a folder that is not created yet, only the disk is known.
+    async fn examine_or_parent(&self, path: &str) -> HostPath {
+        let (deadline, mut nearest) = (Instant::now() + TIMEOUT, path);
+        while let Ok(seen) = self.host_paths.examine(nearest, deadline).await {
+            if let Some(mut seen) = seen {
+                if nearest != path {
+                    seen.origin.stamp.clear();
+                }
+                return seen;
+            }
+            match Path::new(nearest).parent().and_then(Path::to_str) {
+                Some(parent) => nearest = parent,
+                None => break,
+            }
         }
-        let identity = folder
-            .filter(|folder| !folder.on_network)
-            .map(|folder| folder.identity);
-        self.table.accept(name, identity.as_deref());
+        HostPath::default()
+    }
+
+    /// Whether the disk that had this host path is still mounted, so that only a deletion explains the path's absence.
+    async fn has_disk_of(&self, path: &str, deadline: Instant) -> Result<bool> {
+        let Some(known) = self.table.origin(path).filter(|known| !known.disk.is_empty()) else {
+            return Ok(false);
+        };
+        let root = self.host_paths.examine(&known.mount, deadline).await?;
+        // Another disk may have been mounted over the folder.
+        Ok(root.is_some_and(|root| root.origin.stamp == known.disk)
+            && self.examine_or_parent(path).await.origin.mount.len() <= known.mount.len())
     }
 
     /// Of a volume that is known without asking a plugin.
@@ -136,12 +174,21 @@ impl Volumes {
         let Some(path) = path else {
             return Ok(Some(found));
         };
-        let is_volume = path != found.name;
-        match self.host_paths.examine(&path, deadline).await? {
+        let seen = self.host_paths.examine(&path, deadline).await?;
+        if path == found.name {
+            let (table, name, folder) = (self.table.clone(), path.clone(), seen.clone());
+            let is_known =
+                blocking(move || Ok(folder.is_some_and(|folder| table.recognize_folder(&name, &folder))))
+                    .await?;
+            found.substitute = !is_known && seen.is_some();
+            found.removed = !is_known && self.has_disk_of(&path, deadline).await?;
+        }
+        match seen {
             Some(seen) => {
-                (found.external, found.empty, found.identity) = (seen.on_network, seen.empty, seen.identity)
+                (found.external, found.empty) = (seen.on_network, seen.empty);
+                (found.identity, found.real_path) = (seen.identity, seen.real);
             }
-            None if is_volume => found.empty = true,
+            None if path != found.name || found.removed => found.empty = true,
             None => return Ok(None),
         }
         Ok(Some(found))
@@ -175,6 +222,7 @@ impl VolumeTable {
             external: !is_stored && bound.is_none(),
             outgoing: matches!(mark, Some(Mark::Outgoing(_))),
             empty: is_stored && self.has_files(&volume.name) == Ok(false),
+            backups: self.backup_count(&volume.name).ok(),
             name: volume.name,
             ..FoundVolume::default()
         };

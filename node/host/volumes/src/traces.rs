@@ -1,10 +1,12 @@
-//! Small files that distinguish removed data from missing data, and data from an empty substitute.
+//! Small files that distinguish removed data from missing data, and data from a substitute.
 //!
 //! A failure to write one is only logged: `volume rm` has to work on a full disk.
 
+use crate::host_paths::{self, HostPath, Origin, mount_table};
 use crate::table::VolumeTable;
+use shoal_node_core_host::binds::mounted_at;
 use shoal_node_os::file;
-use shoal_raft_objects::{FoundVolume, VolumeStorage, held_volume};
+use shoal_raft_objects::{VolumeStorage, held_volume};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -17,8 +19,8 @@ enum Trace {
     Removed,
     /// A task did not find the volume. Any `docker run -v` may create an empty one in its place.
     Missed,
-    /// Holds the inode of a host folder. Without its disk, a mount point is another, empty directory.
-    Folder,
+    /// Holds the [`Origin`] of a volume or host folder.
+    Origin,
 }
 
 impl VolumeTable {
@@ -27,8 +29,16 @@ impl VolumeTable {
         let is_anonymous = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
         match action {
             _ if is_anonymous => {}
-            "create" => self.set_trace(Trace::Removed, name, None),
+            "create" => {
+                self.set_trace(Trace::Removed, name, None);
+                if self.origin(name).is_some()
+                    && !self.recognize_volume(name, true, &mount_table().unwrap_or_default())
+                {
+                    self.trace_missed(name);
+                }
+            }
             "destroy" if self.trace(Trace::Missed, name).is_none() => {
+                self.set_trace(Trace::Origin, name, None);
                 self.set_trace(Trace::Removed, name, Some(""))
             }
             _ => {}
@@ -45,31 +55,81 @@ impl VolumeTable {
         }
     }
 
-    /// False for an empty volume or folder in the place of the one that had the data. Anything else is remembered.
-    pub(super) fn recognize(&self, found: &FoundVolume) -> bool {
-        let (name, is_empty) = (&found.name, found.empty && !found.external);
-        let is_substitute = match name.starts_with('/') {
-            true => self
-                .trace(Trace::Folder, name)
-                .is_some_and(|known| known != inode(&found.identity)),
-            false => {
-                self.trace(Trace::Missed, name).is_some()
-                    && !self.driver().get(name).is_ok_and(|volume| volume.filled)
-            }
+    /// False for a volume in the place of the one that had the data. Any other is remembered. `mounts` is the mount table.
+    pub(super) fn recognize_volume(&self, name: &str, is_empty: bool, mounts: &str) -> bool {
+        let Some(volume) = self
+            .driver()
+            .get(name)
+            .ok()
+            .filter(|_| !self.driver().is_mount(name))
+        else {
+            return true;
         };
-        let is_known = !(is_empty && is_substitute);
+        let resolve = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+        let real = resolve(&volume.mountpoint).to_string_lossy().into_owned();
+        let data_root = self.driver().root().parent().map(resolve).unwrap_or_default();
+        // The traces move with the data root, so its own disk proves nothing.
+        let mount = mounted_at(mounts, &real).filter(|mount| !data_root.starts_with(&mount.point));
+        let came_with_data = volume.filled || !volume.former_name.is_empty();
+        let now = Origin {
+            stamp: volume.created_at,
+            mount: mount.map(|mount| mount.point).unwrap_or_default(),
+            ..Origin::default()
+        };
+        let is_known = match self.origin(name).filter(|known| !known.stamp.is_empty()) {
+            // A copy from before a move to another disk has the same stamp.
+            Some(known) if known.stamp == now.stamp => !is_unmounted(&known, &now, &real),
+            Some(_) => came_with_data,
+            None => came_with_data || !is_empty || self.trace(Trace::Missed, name).is_none(),
+        };
         if is_known {
-            self.accept(name, Some(found.identity.as_str()).filter(|_| !found.external));
+            self.remember(name, &now);
         }
         is_known
     }
 
-    /// Takes the present volume, or the folder with this identity, for the data.
-    pub(super) fn accept(&self, name: &str, identity: Option<&str>) {
-        match name.starts_with('/') {
-            true => self.set_trace(Trace::Folder, name, identity.map(inode)),
-            false => self.set_trace(Trace::Missed, name, None),
+    /// The same for a host path. Other files on the same disk were put there by a user, so they count as the data.
+    pub(super) fn recognize_folder(&self, path: &str, seen: &HostPath) -> bool {
+        let is_substitute = self.origin(path).is_some_and(|known| {
+            let is_same = (!known.stamp.is_empty()).then(|| known.stamp == seen.origin.stamp);
+            (seen.empty && is_same == Some(false))
+                || (is_same != Some(true) && is_unmounted(&known, &seen.origin, &seen.real))
+        });
+        let is_known = seen.on_network || !is_substitute;
+        if is_known {
+            self.accept_folder(path, seen);
         }
+        is_known
+    }
+
+    /// Takes whatever has this name or host path now for the data. Blocks.
+    pub fn accept(&self, name: &str) {
+        if name.starts_with('/') {
+            self.accept_folder(name, &host_paths::read(name).ok().flatten().unwrap_or_default());
+            return;
+        }
+        let mounts = mount_table().unwrap_or_default();
+        // The origin of a new volume is completed when it is created.
+        if self.driver().get(name).is_err() || !self.recognize_volume(name, false, &mounts) {
+            self.remember(name, &Origin::default());
+            self.recognize_volume(name, false, &mounts);
+        }
+    }
+
+    pub(super) fn accept_folder(&self, path: &str, seen: &HostPath) {
+        match seen.on_network {
+            true => self.set_trace(Trace::Origin, path, None),
+            false => self.remember(path, &seen.origin),
+        }
+    }
+
+    pub(super) fn origin(&self, name: &str) -> Option<Origin> {
+        serde_json::from_str(&self.trace(Trace::Origin, name)?).ok()
+    }
+
+    fn remember(&self, name: &str, origin: &Origin) {
+        self.set_trace(Trace::Missed, name, None);
+        self.set_trace(Trace::Origin, name, serde_json::to_string(origin).ok().as_deref());
     }
 
     fn trace(&self, kind: Trace, name: &str) -> Option<String> {
@@ -96,8 +156,8 @@ impl VolumeTable {
         match kind {
             Trace::Removed => volumes.join(".removed"),
             Trace::Missed => volumes.join(".missed"),
-            // The volumes may be on the same disk as the folder.
-            Trace::Folder => volumes.with_file_name("host-folders"),
+            // It has to outlast the disk of the volumes.
+            Trace::Origin => volumes.with_file_name("data-origins"),
         }
     }
 }
@@ -107,9 +167,9 @@ fn file_name(name: &str) -> String {
     format!("{:016x}", held_volume(name, VolumeStorage::Local))
 }
 
-/// The other parts of an identity can change with a reboot.
-fn inode(identity: &str) -> &str {
-    identity.rsplit(':').next().unwrap_or_default()
+/// Whether the path `real` leads through the mount point of the known disk, and shows what that disk had covered.
+fn is_unmounted(known: &Origin, now: &Origin, real: &str) -> bool {
+    now.mount.len() < known.mount.len() && Path::new(real).starts_with(&known.mount)
 }
 
 fn make_room(directory: &Path) -> io::Result<()> {

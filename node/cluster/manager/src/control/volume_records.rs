@@ -5,10 +5,11 @@ use crate::ledger::WriteError;
 use async_trait::async_trait;
 use shoal_api_backend::{Class, Error, Result, VolumeRecords};
 use shoal_api_types::swarm::{VolumePlan, VolumePlanRequest, VolumeRecord};
+use shoal_node_core_cluster::data::{self, protection};
 use shoal_node_core_cluster::validate;
 use shoal_node_core_cluster::volumes::{self, records, survey};
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{NodeId, VolumeQuery, Write};
+use shoal_raft_objects::{NodeId, ServiceSpec, VolumeQuery, Write};
 
 /// Twice the services of the largest stack.
 const SERVICES_MAX: usize = 2_000;
@@ -68,20 +69,39 @@ impl VolumeRecords for Control {
                     Err(other) => return Err(other.into()),
                 }
             }
+            // A deploy does not write a service whose only news is this value.
+            for spec in &request.services {
+                if request.reserve && plan.refusals.is_empty() && protection::turns_backups_off(&state, spec)
+                {
+                    self.end_inherited_backups(&spec.name, &request.services).await?;
+                }
+            }
             return Ok(plan);
         }
     }
 
     async fn use_volume(&self, name: &str, node: &str) -> Result<()> {
-        self.change_records(name, |state| {
-            let chosen = records::choose(state, name, &self.find_node(state, node)?.id);
+        self.look_for(name).await?;
+        let state = self.manager.ledger.current().await?;
+        let id = self.find_node(&state, node)?.id.clone();
+        if records::get(&state, name, &id).is_some_and(|copy| copy.missing) {
+            let query = VolumeQuery {
+                names: vec![name.to_owned()],
+                accept: true,
+                ..VolumeQuery::default()
+            };
+            crate::volumes::survey(&self.manager, &query, Some(&id)).await?;
+        }
+        self.write_records(|state| {
+            let chosen = records::choose(state, name, &id);
             chosen.map_err(|why| Error::conflict(format!("could not use volume {name} on {node}: {why}")))
         })
         .await
     }
 
     async fn release_volume(&self, name: &str, node: Option<&str>) -> Result<()> {
-        self.change_records(name, |state| {
+        self.look_for(name).await?;
+        self.write_records(|state| {
             // A removed node is known only by the id in its records.
             let id = |node: &str| match records::get(state, name, &NodeId::from(node)) {
                 Some(record) => Ok(record.node.clone()),
@@ -121,9 +141,23 @@ impl Control {
             .map(drop)
     }
 
-    async fn change_records(&self, name: &str, change: impl Fn(&State) -> Result<Vec<Write>>) -> Result<()> {
-        self.look_for(name).await?;
-        self.write_records(change).await
+    /// Ends the backups that the service's data has from removed services, unless these are `returning`. False if it has none.
+    pub(super) async fn end_inherited_backups(
+        &self,
+        service: &str,
+        returning: &[ServiceSpec],
+    ) -> Result<bool> {
+        let writes = |state: &State| {
+            data::end_inherited(state, service, |name| {
+                returning.iter().any(|spec| spec.name == name)
+            })
+        };
+        let state = self.manager.ledger.current().await?;
+        if writes(&state).is_empty() {
+            return Ok(false);
+        }
+        self.write_records(|state| Ok(writes(state))).await?;
+        Ok(true)
     }
 
     pub(super) async fn write_records(&self, change: impl Fn(&State) -> Result<Vec<Write>>) -> Result<()> {

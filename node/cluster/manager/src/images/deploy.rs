@@ -17,6 +17,7 @@ use std::time::Duration;
 /// How long a request waits for the nodes, and for the whole resolution, before it leaves the rest to the background.
 const NODES_TIMEOUT: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(1);
+const PREVIEW_TIMEOUT: Duration = Duration::from_secs(4);
 /// With a trust policy the response depends on the image, so the request waits longer.
 const TRUST_TIMEOUTS: Timeouts = Timeouts {
     query: Duration::from_secs(3),
@@ -109,6 +110,12 @@ where
     };
     resolver.ledger.decide_and_write(with_image).await?;
     Ok(warning)
+}
+
+/// The image that a write of `service` would get, for a check that depends on it.
+pub(crate) async fn preview(resolver: &Resolver, service: &Service) -> Option<Arc<ServiceImage>> {
+    let resolved = tokio::time::timeout(PREVIEW_TIMEOUT, resolve(resolver, service, &TRUST_TIMEOUTS)).await;
+    resolved.ok()?.map(Arc::new)
 }
 
 async fn resolve_briefly(resolver: &Resolver, service: &Service) -> Option<ServiceImage> {

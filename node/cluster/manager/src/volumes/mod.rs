@@ -21,6 +21,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// To examine folders, a node may have to fetch project files and read many others.
 const FOLDERS_TIMEOUT: Duration = Duration::from_secs(20);
+/// To examine an image, a node may have to query its registry.
+const IMAGE_TIMEOUT: Duration = Duration::from_secs(6);
 /// A survey is repeated if a record changes meanwhile.
 const ATTEMPTS_MAX: usize = 5;
 
@@ -64,6 +66,11 @@ pub(crate) async fn survey(manager: &Manager, query: &VolumeQuery, only: Option<
     'attempts: for _ in 0..ATTEMPTS_MAX {
         let state = manager.ledger.current().await?;
         let mut reports = gather(manager, &state, query, only).await?;
+        for (node, report) in &reports {
+            if let Some(query) = volumes::survey::of_harmless_substitutes(&state, node, report) {
+                gather(manager, &state, &query, Some(node)).await?;
+            }
+        }
         for writes in volumes::survey::apply(&state, query, &reports).chunks(PROPOSAL_WRITES_MAX) {
             match manager.ledger.write(writes.to_vec()).await {
                 Ok(_) => {}
@@ -94,7 +101,9 @@ async fn gather(
             && only.is_none_or(|only| *only == node.id)
     });
     let nodes = nodes.map(|node| node.id.to_string()).collect();
-    let timeout = if query.folders.is_empty() {
+    let timeout = if query.successor.is_some() {
+        IMAGE_TIMEOUT
+    } else if query.folders.is_empty() {
         TIMEOUT
     } else {
         FOLDERS_TIMEOUT

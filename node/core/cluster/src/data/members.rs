@@ -7,10 +7,11 @@ use crate::draft::Draft;
 use crate::task::occupies;
 use crate::volumes::{self, records};
 use shoal_api_types::event::STACK;
-use shoal_api_types::labels::ServiceOptions;
+use shoal_api_types::labels::{DATA, ServiceOptions};
 use shoal_api_types::swarm::ModeKind;
+use shoal_node_core_host::data::repository;
 use shoal_raft_objects::{
-    CopyState, DataMember, NodeId, Service, ServiceId, ServiceSpec, Task, Volume, VolumeId,
+    CopyState, DataMember, NodeId, Service, ServiceId, ServiceSpec, Task, Volume, VolumeId, image_of,
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +53,7 @@ pub(crate) fn record(draft: &mut Draft<'_>, id: &ServiceId) {
     }
 }
 
-fn may_have_data(service: &Service) -> bool {
+pub(super) fn may_have_data(service: &Service) -> bool {
     service.previous_spec.iter().chain([&service.spec]).any(|spec| {
         let options = ServiceOptions::of(&spec.labels);
         options.compose || options.follow.is_some() || spec.task_template.mounts().next().is_some()
@@ -97,13 +98,20 @@ fn member(state: &State, copy: &Volume, spec: &ServiceSpec, slots: BTreeSet<u64>
         all.filter(|(name, _)| name.at(state, &copy.node) == copy.name)
             .max_by_key(|(name, _)| name.writes)
     })?;
+    let mut policy = protection::policy(&spec.labels);
+    policy.extend(
+        spec.labels
+            .get(DATA)
+            .map(|value| (DATA.to_owned(), value.clone())),
+    );
     Some(DataMember {
         service: spec.name.clone(),
         stack: spec.labels.get(STACK).cloned().unwrap_or_default(),
         slots,
         path,
         writes: name.writes,
-        policy: protection::policy(&spec.labels),
+        program: repository(image_of(&spec.task_template)),
+        policy,
     })
 }
 
@@ -164,7 +172,7 @@ pub(crate) fn last_node<'a>(state: &'a State, task: &Task) -> Option<&'a NodeId>
     Some(&last.node)
 }
 
-fn current(state: &State) -> impl Iterator<Item = &Volume> {
+pub(crate) fn current(state: &State) -> impl Iterator<Item = &Volume> {
     let all = state.volumes().iter().map(|copy| &**copy);
     all.filter(|copy| copy.state == CopyState::Current)
 }

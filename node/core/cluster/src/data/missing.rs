@@ -3,11 +3,14 @@
 use crate::volumes::{self, Affinity, VolumeName, records};
 use shoal_api_types::Timestamp;
 use shoal_api_types::event::STACK;
-use shoal_api_types::labels::VOLUME_AFFINITY;
+use shoal_api_types::labels::{ServiceOptions, VOLUME_AFFINITY};
+use shoal_node_core_host::data::is_guarded;
 use shoal_raft_objects::{NodeId, Task, Volume};
 use shoal_raft_store::State;
 
 pub struct Missing {
+    /// The node has the data from before its newest backup.
+    pub is_reverted: bool,
     /// The name of the node that had the data.
     pub node: String,
     /// Names the data, and all ways to continue.
@@ -26,14 +29,32 @@ pub(crate) fn is_required(state: &State, task: &Task) -> bool {
     }
 }
 
+/// Whether another service requires the copy on the task's node. That service would start on a substitute that the task creates.
+pub(crate) fn is_required_by_other(state: &State, task: &Task, name: &str) -> bool {
+    let members = records::get(state, name, &task.node_id)
+        .into_iter()
+        .flat_map(|copy| &copy.members);
+    members
+        .filter_map(|member| state.service_named(&member.service))
+        .any(|other| {
+            let labels = &other.spec.labels;
+            other.id != task.service_id
+                && is_guarded(labels)
+                && ServiceOptions::of(labels).affinity != Affinity::None
+        })
+}
+
 /// The missing data that keeps the task from starting on `node`, or without one, on the node of its data.
 pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Missing> {
-    let names = is_required(state, task).then(|| volumes::names(state, task))?;
+    let is_required = is_required(state, task);
+    let may_be_reverted = !state.backup_sources().is_empty() && super::reverted::can_wait(state, task);
+    let names = (is_required || may_be_reverted).then(|| volumes::awaited(state, task))?;
     let copy = names.iter().find_map(|name| {
         let nodes = node.map_or_else(|| volumes::holders(state, task, name), |node| vec![node.clone()]);
-        nodes
-            .iter()
-            .find_map(|node| records::get(state, &name.at(state, node), node).filter(|copy| copy.missing))
+        nodes.iter().find_map(|node| {
+            records::get(state, &name.at(state, node), node)
+                .filter(|copy| copy.missing && (is_required || copy.reverted))
+        })
     })?;
     let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
     // The daemon reads its volumes when it starts.
@@ -42,14 +63,25 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
     } else {
         " and restart the daemon there"
     };
-    let mut message = format!("volume {name} is missing on {node}: mount its disk{restart}, ");
+    let mut message = match copy.reverted {
+        true => {
+            format!("volume {name} on {node} is older than its newest backup, as if its disk was reverted: ")
+        }
+        false => format!("volume {name} is missing on {node}: mount its disk{restart}, "),
+    };
     let newest = newest_copy(state, copy);
     if let Some((time, command)) = &newest {
         let time = Timestamp::from_unix(time.seconds, 0);
         message += &format!("continue from the newest copy, of {time}, with `{command}`, ");
     }
-    message += &format!("or start without the data after `shoal volume release {node}/{name}`");
+    if copy.reverted {
+        message += &format!("or accept the older data with `shoal volume use {node}/{name}`");
+    } else {
+        message += &format!("accept files that you have put there with `shoal volume use {node}/{name}`, ");
+        message += &format!("or start without the data after `shoal volume release {node}/{name}`");
+    }
     Some(Missing {
+        is_reverted: copy.reverted,
         node: node.to_owned(),
         message,
         command: newest.map(|(_, command)| command),
@@ -73,7 +105,7 @@ fn newest_copy(state: &State, copy: &Volume) -> Option<(Timestamp, String)> {
             && subject.node_id == copy.node.as_str()
             && source.identities.contains_key(&copy.name);
         let last = source.last.as_ref().filter(|_| has_volume)?;
-        Some((last.time, format!("shoal backup restore {}", record.name)))
+        Some((last.time, format!("shoal data restore {}", record.name)))
     });
     backups.chain(standby).max_by_key(|(time, _)| time.unix_nanos())
 }

@@ -2,12 +2,18 @@
 //!
 //! `docs/internals/data.md` has the design. `volumes` decides which copy of a volume is the current one.
 
+mod inherited;
 mod members;
 mod missing;
 pub mod protection;
+pub(crate) mod reverted;
+mod sets;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use members::{has_left, last_node, record};
+pub use inherited::end_inherited;
+pub(crate) use members::{current, has_left, last_node, record};
 pub use missing::{Missing, missing};
-pub(crate) use missing::{advice_for_anonymous, is_required};
+pub(crate) use missing::{advice_for_anonymous, is_required, is_required_by_other};
+pub(crate) use sets::sets_among;
+pub use sets::{DataMount, DataPolicy, DataSet, sets, sets_of, take_group};

@@ -7,28 +7,40 @@ use super::members;
 use crate::validate;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{
-    ALLOW_PARTIAL, BACKUP, BACKUP_DUMP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, FAILOVER,
-    FAILOVER_MAX_LOSS, MAX_FREEZE, NODE_LOSS, NODE_LOSS_LEASE, SHARED_PATHS, STANDBY, STANDBY_RATE,
-    ServiceOptions, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED,
+    ALLOW_PARTIAL, BACKUP, BACKUP_DUMP, BACKUP_EXCLUDE, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_SCOPE,
+    BACKUP_TIMEZONE, COMPOSE, FAILOVER, FAILOVER_MAX_LOSS, MAX_FREEZE, NODE_LOSS, NODE_LOSS_LEASE,
+    SHARED_PATHS, STACK_DATA_NODE, STACK_REVISION, STANDBY, STANDBY_RATE, ServiceOptions, VOLUME_AFFINITY,
+    VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED, is_disposable,
 };
 use shoal_raft_objects::ServiceSpec;
+use shoal_raft_objects::service::UpdateState;
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
 
 type Labels = BTreeMap<String, String>;
 
-/// Service label: the policy's keys that the file of `shoal stack deploy` has, with commas between them. It lacks the prefix
-/// `shoal.`, because earlier daemons warn of such labels or refuse them.
+/// Service label: the policy's keys that the file of `shoal stack deploy` has, with commas between them, or `none`. It lacks
+/// the prefix `shoal.`, because earlier daemons warn of such labels or refuse them.
 pub const DECLARED: &str = "stack.protection";
 const OFF: &str = "off";
 const KINDS: [(&str, &str); 2] = [(BACKUP, "backups"), (STANDBY, "standby copies")];
+/// The labels that form a group.
+const PLACEMENT: [&str; 5] = [
+    VOLUME_AFFINITY,
+    VOLUME_GROUP,
+    VOLUME_FOLLOW,
+    VOLUME_SHARED,
+    SHARED_PATHS,
+];
 /// Each key comes after those that it depends on.
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 14] = [
     BACKUP,
     BACKUP_SCHEDULE,
     BACKUP_TIMEZONE,
     BACKUP_KEEP,
     BACKUP_DUMP,
+    BACKUP_SCOPE,
+    BACKUP_EXCLUDE,
     STANDBY,
     STANDBY_RATE,
     FAILOVER,
@@ -46,26 +58,60 @@ pub fn apply(
     spec: &mut ServiceSpec,
     ends: bool,
 ) -> Result<Vec<String>, String> {
+    let is_deploy = is_earlier_deploy(spec, old);
     let before = match old {
-        Some(old) => policy(&old.labels),
+        Some(old) => stored_policy(state, old),
         None => members::former(state, spec)
             .map(|member| member.policy.clone())
             .unwrap_or_default(),
     };
+    if is_deploy {
+        declare_all(&mut spec.labels);
+    } else if revision(spec).is_some() {
+        copy(&before, &mut spec.labels, DECLARED);
+    }
     let mut kept = Vec::new();
     if !ends && old.is_none_or(|old| old.labels.contains_key(STACK)) {
         kept = keep_undeclared(&before, &mut spec.labels);
         kept.extend(old.into_iter().flat_map(|old| keep_group(state, old, spec)));
     }
+    let is_off = turns_backups_off(state, spec);
     remove_off(&mut spec.labels, state.backup_target(&OFF.into()).is_some());
     let declared = keys_in_file(&spec.labels);
     set_declared(&mut spec.labels, declared);
+    // That client would see the label as a change in each deploy.
+    if is_deploy && kept.is_empty() {
+        spec.labels.remove(DECLARED);
+    }
     let ended = KINDS
         .iter()
         .filter(|(key, _)| before.contains_key(*key) && !spec.labels.contains_key(*key));
+    let default = state.backup_targets().iter().find(|target| target.default);
+    let is_given_up = is_disposable(&spec.labels)
+        && !spec.labels.contains_key(BACKUP)
+        && old.is_some_and(|old| !is_disposable(&old.labels));
+    let given_up = default.filter(|_| is_given_up).map(|target| {
+        format!(
+            "its backups to the default target {} end, because its data is disposable",
+            target.name
+        )
+    });
+    let default = default.filter(|_| !is_disposable(&spec.labels));
+    let ended = ended.filter(|(key, _)| *key != BACKUP || default.is_none());
     let ended =
         ended.map(|(key, what)| format!("its {what} end, because the label {key} was removed or set to off"));
-    Ok(check_kept(old, spec, kept)?.into_iter().chain(ended).collect())
+    let loses_label = is_off || (before.contains_key(BACKUP) && !spec.labels.contains_key(BACKUP));
+    let ended = ended.chain(default.filter(|_| loses_label).map(|target| {
+        format!(
+            "the default target {} backs up its data: to end that, set shoal.data=disposable",
+            target.name
+        )
+    }));
+    Ok(check_kept(old, spec, kept)?
+        .into_iter()
+        .chain(ended)
+        .chain(given_up)
+        .collect())
 }
 
 /// Completes a spec of `shoal stack deploy` as [`apply`] will, so that the plan shows no change that does not happen.
@@ -77,7 +123,53 @@ pub fn deploy(old: Option<&ServiceSpec>, spec: &mut ServiceSpec) -> Result<Optio
     );
     let before = old.map(|old| policy(&old.labels)).unwrap_or_default();
     let kept = keep_undeclared(&before, &mut spec.labels);
+    let declared = keys_in_file(&spec.labels);
+    set_declared(&mut spec.labels, declared);
     check_kept(old, &as_stored(old, spec), kept)
+}
+
+/// The stored `spec` with [`DECLARED`], if a deploy by 0.4.0 wrote it: all labels of such a spec come from the file. After a
+/// later update or a rollback their origin is unknown, and they count as undeclared.
+pub fn with_declared(
+    spec: &ServiceSpec,
+    previous: Option<&ServiceSpec>,
+    was_rolled_back: bool,
+) -> ServiceSpec {
+    let mut spec = spec.clone();
+    if !was_rolled_back && is_earlier_deploy(&spec, previous) {
+        declare_all(&mut spec.labels);
+    }
+    spec
+}
+
+fn stored_policy(state: &State, old: &ServiceSpec) -> Labels {
+    use UpdateState::*;
+    let Some(service) = state.service_named(&old.name) else {
+        return policy(&old.labels);
+    };
+    let update = service.update_status.as_ref();
+    let was_rolled_back = update
+        .is_some_and(|update| matches!(update.state, RollbackStarted | RollbackPaused | RollbackCompleted));
+    policy(&with_declared(old, service.previous_spec.as_ref(), was_rolled_back).labels)
+}
+
+fn is_earlier_deploy(spec: &ServiceSpec, previous: Option<&ServiceSpec>) -> bool {
+    !spec.labels.contains_key(DECLARED) && revision(spec) > previous.and_then(revision)
+}
+
+/// The number of the `shoal stack deploy` that last wrote the spec.
+fn revision(spec: &ServiceSpec) -> Option<u64> {
+    spec.labels.get(STACK_REVISION)?.split_once('/')?.0.parse().ok()
+}
+
+fn declare_all(labels: &mut Labels) {
+    let keys = KEYS.into_iter().filter(|key| has_effect(labels, key)).collect();
+    set_declared(labels, keys);
+}
+
+/// Whether a spec, as the client sent it, has `shoal.backup=off`.
+pub fn turns_backups_off(state: &State, spec: &ServiceSpec) -> bool {
+    is_set(&spec.labels, BACKUP, OFF) && state.backup_target(&OFF.into()).is_none()
 }
 
 /// The spec without the protection that it turns off.
@@ -105,6 +197,23 @@ pub fn roll_back(current: &ServiceSpec, previous: &mut ServiceSpec) -> Option<St
     warning(previous, kept)
 }
 
+/// Gives the spec that a stack's rollback returns to the labels that tie `current` to its data. The group stays if it is the
+/// service's first, or with `keeps_group`.
+pub fn keep_placement(current: &ServiceSpec, previous: &mut ServiceSpec, keeps_group: bool) {
+    let is_takeover = !ServiceOptions::of(&previous.labels).compose;
+    for key in [COMPOSE, STACK_DATA_NODE].into_iter().chain(PLACEMENT) {
+        let is_kept = match key {
+            VOLUME_AFFINITY => is_set(&current.labels, key, "strict"),
+            VOLUME_SHARED | SHARED_PATHS => is_takeover,
+            VOLUME_GROUP | VOLUME_FOLLOW => is_takeover || keeps_group,
+            _ => true,
+        };
+        if let Some(value) = current.labels.get(key).filter(|_| is_kept) {
+            previous.labels.insert(key.into(), value.clone());
+        }
+    }
+}
+
 /// The labels that make up the policy.
 pub(super) fn policy(labels: &Labels) -> Labels {
     let mut policy = Labels::new();
@@ -128,7 +237,7 @@ fn has_effect(labels: &Labels, key: &str) -> bool {
     }
 }
 
-fn is_protected(labels: &Labels) -> bool {
+pub(super) fn is_protected(labels: &Labels) -> bool {
     KINDS.iter().any(|(key, _)| labels.contains_key(*key))
 }
 
@@ -154,14 +263,8 @@ fn keep_group(state: &State, old: &ServiceSpec, spec: &mut ServiceSpec) -> Vec<&
     if !is_dropped || !all.any(|labels| labels.get(VOLUME_GROUP) == group && is_protected(labels)) {
         return Vec::new();
     }
-    let keys = [
-        VOLUME_AFFINITY,
-        VOLUME_GROUP,
-        VOLUME_FOLLOW,
-        VOLUME_SHARED,
-        SHARED_PATHS,
-    ];
-    keys.into_iter()
+    PLACEMENT
+        .into_iter()
         .filter(|key| copy(&old.labels, &mut spec.labels, key))
         .collect()
 }
@@ -171,7 +274,8 @@ fn remove_off(labels: &mut Labels, is_target: bool) {
     let before = policy(labels);
     for key in KEYS {
         let is_off = is_set(labels, key, OFF) && (key == STANDBY || (key == BACKUP && !is_target));
-        let has_other_use = key == NODE_LOSS_LEASE && is_set(labels, NODE_LOSS, "at-most-once");
+        let has_other_use =
+            key == BACKUP_EXCLUDE || (key == NODE_LOSS_LEASE && is_set(labels, NODE_LOSS, "at-most-once"));
         if is_off || (before.contains_key(key) && !has_effect(labels, key) && !has_other_use) {
             labels.remove(key);
         }
@@ -188,6 +292,9 @@ fn keys_in_file(labels: &Labels) -> Vec<&'static str> {
 fn set_declared(labels: &mut Labels, mut keys: Vec<&str>) {
     keys.retain(|key| labels.contains_key(*key));
     match keys.is_empty() {
+        true if is_protected(labels) && ServiceOptions::of(labels).compose => {
+            labels.insert(DECLARED.into(), "none".into())
+        }
         true => labels.remove(DECLARED),
         false => labels.insert(DECLARED.into(), keys.join(",")),
     };

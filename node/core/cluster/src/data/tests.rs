@@ -62,7 +62,9 @@ fn a_file_ends_only_what_it_had() {
     };
     let both = deploy(&spec("volumes.standby=1m"), "backup=a");
     assert_eq!(both.labels[DECLARED], "shoal.backup");
-    assert_eq!(deploy(&both, ""), spec("compose=true volumes.standby=1m"));
+    let mut rest = deploy(&both, "");
+    assert_eq!(rest.labels.remove(DECLARED).as_deref(), Some("none"));
+    assert_eq!(rest, spec("compose=true volumes.standby=1m"));
     assert_eq!(update(&both, spec("")), Ok(spec("backup=a volumes.standby=1m")));
     let mut by_docker = both.clone();
     by_docker.labels.remove("shoal.backup");

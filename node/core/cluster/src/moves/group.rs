@@ -2,11 +2,12 @@
 
 use super::{Reserved, pinned_node};
 use crate::task::{by_age, is_assigned, is_over, is_wanted, prototype};
-use crate::volumes::{self, VolumeName, is_external, is_system_path, network_owner, records};
+use crate::volumes::{self, VolumeName, is_external, is_local, is_system_path, network_owner, records};
 use shoal_api_types::labels::{ServiceOptions, Shared};
 use shoal_api_types::mount::MountType;
+use shoal_node_core_host::data::host_path;
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{Companion, CopyState, MovedVolume, Node, Service, ServiceId, Task};
+use shoal_raft_objects::{Companion, CopyState, MovedVolume, Node, NodeId, Service, ServiceId, Task};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,8 +76,12 @@ impl Member {
         self.data.iter().any(|name| name.on(node) == volume)
     }
 
-    /// A host path with data on `node`, which no move copies.
     pub fn host_path(&self, state: &State, node: &Node) -> Option<String> {
+        self.host_paths(state, node).into_iter().next()
+    }
+
+    /// The host paths with data on `node`.
+    pub fn host_paths(&self, state: &State, node: &Node) -> Vec<String> {
         let binds = self
             .next
             .spec
@@ -88,13 +93,46 @@ impl Member {
             .iter()
             .filter(|name| name.is_path())
             .map(|name| name.on(node).into_owned());
-        binds.chain(followed).find(|path| {
+        let paths = binds.chain(followed).filter(|path| {
             let recorded = records::get(state, path, &node.id).map(|record| record.state);
             !is_system_path(path)
                 && !self.options().is_shared_path(path)
                 && recorded != Some(CopyState::External)
                 && (self.is_here || recorded != Some(CopyState::Reserved))
-        })
+        });
+        paths.collect()
+    }
+
+    /// Describes the writable mounts that are neither local volumes nor among the folders `saved`.
+    pub fn uncovered(&self, state: &State, node: &NodeId, saved: &[String]) -> Vec<String> {
+        let (options, task) = (self.options(), &self.next);
+        let writable = || task.spec.mounts().filter(|mount| !mount.read_only);
+        let omitted =
+            writable().filter(|mount| saved.iter().all(|path| host_path(mount) != Some(path.as_str())));
+        let described = omitted.filter_map(|mount| match (&mount.kind, mount.source.as_str()) {
+            (MountType::Bind, path) if !is_system_path(path) && !options.is_shared_path(path) => {
+                Some(format!("host path {path}"))
+            }
+            (MountType::Volume, "") if options.compose && !self.is_job() => None,
+            (MountType::Volume, "") => Some(format!("anonymous volume at {}", mount.target)),
+            (MountType::Volume, name) if !is_local(mount) => Some(format!("volume {name}")),
+            _ => None,
+        });
+        let mut all: Vec<String> = described.collect();
+        let names = volumes::names(state, task).into_iter();
+        let external = names.filter(|name| name.writes && !name.is_path() && is_external(state, name, node));
+        all.extend(external.map(|name| format!("volume {}", name.at(state, node))));
+        // A node reports only whether a container writes to any volume.
+        let container = self
+            .wanted
+            .as_ref()
+            .and_then(|task| task.status.container.as_ref());
+        if container.is_some_and(|own| own.writes_volume && own.generated_volumes.is_empty())
+            && writable().all(|mount| mount.kind != MountType::Volume)
+        {
+            all.push(format!("anonymous volume of the image of {}", task.service.name));
+        }
+        all
     }
 
     fn is_linked_to(&self, other: &Member) -> bool {
@@ -121,6 +159,29 @@ impl Member {
     }
 }
 
+/// Whether the records count this copy of a volume as usable data.
+pub(crate) fn has_data(state: &State, name: &str, node: &NodeId) -> bool {
+    records::get(state, name, node)
+        .is_some_and(|copy| matches!(copy.state, CopyState::Current | CopyState::Found) && !copy.missing)
+}
+
+/// Only the id is known of a removed node.
+pub(crate) fn node_or_removed(state: &State, id: &NodeId) -> Arc<Node> {
+    let removed = || Node {
+        id: id.clone(),
+        ..Node::default()
+    };
+    state.node(id).cloned().unwrap_or_else(|| removed().into())
+}
+
+/// Whether the service's own spec can make it part of another service's group.
+pub(crate) fn joins_others(service: &Service) -> bool {
+    let options = ServiceOptions::of(&service.spec.labels);
+    options.group.is_some()
+        || options.follow.is_some()
+        || network_owner(&service.spec.task_template).is_some()
+}
+
 /// The task that a replica would get next, without an id.
 pub(crate) fn next_task(state: &State, service: &Service, slot: u64) -> Task {
     let mut next = prototype(state, service);
@@ -131,7 +192,7 @@ pub(crate) fn next_task(state: &State, service: &Service, slot: u64) -> Task {
 }
 
 /// The newest wanted task of a replica, other than the standby of a move. For a job, only one that has not ended.
-pub(super) fn wanted_task<'a>(state: &'a State, service: &ServiceId, slot: u64) -> Option<&'a Arc<Task>> {
+pub(crate) fn wanted_task<'a>(state: &'a State, service: &ServiceId, slot: u64) -> Option<&'a Arc<Task>> {
     let reserved = Reserved::of(state, service);
     let wanted = state.tasks_of_slot(service, slot).filter(|task| {
         is_wanted(task)
@@ -142,7 +203,7 @@ pub(super) fn wanted_task<'a>(state: &'a State, service: &ServiceId, slot: u64) 
 }
 
 /// Everything that may belong to a group on one node.
-pub(super) struct Site {
+pub(crate) struct Site {
     pub members: Vec<Member>,
 }
 
@@ -187,18 +248,8 @@ impl Site {
 
     /// `first`, and all members that are linked to it, also through others.
     pub fn group<'s>(&'s self, first: &'s Member) -> Vec<&'s Member> {
-        let mut group = vec![first];
-        let mut rest: Vec<&Member> = self
-            .members
-            .iter()
-            .filter(|member| member.id() != first.id())
-            .collect();
-        let mut done = 0;
-        while let Some(member) = group.get(done).copied() {
-            group.extend(rest.extract_if(.., |other| member.is_linked_to(other)));
-            done += 1;
-        }
-        group
+        let others = self.members.iter().filter(|member| member.id() != first.id());
+        crate::data::take_group(first, &mut others.collect(), |a, b| a.is_linked_to(b))
     }
 }
 

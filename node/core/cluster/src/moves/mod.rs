@@ -20,9 +20,9 @@
 //! If no member can have a standby, none leads, and the phases only pass the volumes on.
 
 mod companions;
-mod data_sets;
 mod drain;
 mod drain_plan;
+mod folders;
 mod group;
 mod handover;
 mod machine;
@@ -32,11 +32,10 @@ mod status;
 mod target;
 
 pub(crate) use companions::{evicts, hold};
-pub use data_sets::{DataSet, data_sets};
-pub(crate) use data_sets::{has_data, joins_others, node_or_removed, uncovered};
 pub use drain::{bound_replicas, containers_with_volumes, evacuate};
 pub use drain_plan::plan_drain;
-pub(crate) use group::{Member, next_task};
+pub use folders::enclosing;
+pub(crate) use group::{Member, Site, has_data, joins_others, next_task, node_or_removed, wanted_task};
 pub(crate) use machine::advance;
 pub use plan::{cancel, cancel_volume, request, request_volume, source_of, survey_query};
 pub use status::{status, statuses};
@@ -76,6 +75,7 @@ pub fn store(state: &State, moves: Vec<ReplicaMove>) -> Option<Write> {
 pub fn required_level(moves: &[ReplicaMove]) -> FeatureLevel {
     let is_single = |m: &ReplicaMove| m.slot != 0 && m.companions.is_empty() && m.uncopied.is_empty();
     match moves.iter().all(is_single) {
+        _ if moves.iter().flat_map(|m| &m.volumes).any(folders::is_path) => FeatureLevel::V8,
         true => FeatureLevel::V3,
         false => FeatureLevel::V5,
     }

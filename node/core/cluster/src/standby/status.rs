@@ -2,7 +2,8 @@
 
 use super::promotion::timestamp;
 use super::{choice, has_failed, is_lost, labels, members, node_name, refusal, tasks, whole_copy};
-use crate::moves::{self, DataSet};
+use crate::data::{DataSet, sets_of};
+use crate::moves;
 use shoal_api_types::durations;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::BACKUP;
@@ -34,7 +35,7 @@ pub fn statuses(state: &State, service: Option<&ServiceId>, now: Now) -> Vec<Sta
         .iter()
         .filter_map(|service| Some((service, labels::settings(service)?)))
     {
-        for set in moves::data_sets(state, service) {
+        for set in sets_of(state, service) {
             if !listed.contains(&(service.spec.name.clone(), set.slot)) {
                 listed.extend(set.members.iter().cloned());
                 all.push(without_record(state, service, settings, set));
@@ -77,6 +78,7 @@ fn without_record(state: &State, service: &Service, settings: Settings, set: Dat
                 .iter()
                 .all(|name| name.is_path() || crate::volumes::is_external(state, name, &task.node_id))
     });
+    let uncovered = set.omitted();
     let other = set
         .volumes
         .iter()
@@ -111,7 +113,7 @@ fn without_record(state: &State, service: &Service, settings: Settings, set: Dat
         .into(),
         problem,
         volumes: set.volumes,
-        uncovered: set.uncovered,
+        uncovered,
         ..outline(state, (service.spec.name.clone(), set.slot), settings)
     }
 }
@@ -136,7 +138,7 @@ pub(super) fn of(state: &State, record: &Standby, now: Now) -> StandbyStatus {
     let members = members(state, record);
     let uncovered = members
         .iter()
-        .flat_map(|member| moves::uncovered(state, member, &record.owner));
+        .flat_map(|member| member.uncovered(state, &record.owner, &[]));
     let unused = || {
         format!(
             "the service was removed: `shoal service standby --reset {}` deletes the copy",
@@ -300,8 +302,15 @@ pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
     if state
         .service(&task.service_id)
         .is_some_and(|service| service.spec.labels.contains_key(BACKUP))
+        || state
+            .backup_sources()
+            .iter()
+            .any(|record| record.source.last.is_some() && record.source.subject.members.contains(name))
     {
-        ways.push(format!("`shoal backup restore {name}` restores the last backup"));
+        ways.push(format!(
+            "`shoal data restore {name}.{}` restores the last backup",
+            task.slot
+        ));
     }
     (!ways.is_empty()).then(|| ways.join("; "))
 }

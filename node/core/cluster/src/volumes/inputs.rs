@@ -2,8 +2,9 @@
 //!
 //! Such a path may have the same content on many nodes, so it holds no replica. It only excludes nodes.
 
-use super::{Affinity, Replica, is_system_path, records};
+use super::{Affinity, Replica, records};
 use shoal_api_types::mount::MountType;
+use shoal_node_core_host::data::data_folder;
 use shoal_raft_objects::{CopyState, NodeId};
 
 impl Replica<'_> {
@@ -11,11 +12,7 @@ impl Replica<'_> {
         let applies = self.options.compose && self.options.affinity != Affinity::None && self.task.slot != 0;
         let binds = self.task.spec.mounts();
         let binds = binds.filter(move |mount| applies && mount.kind == MountType::Bind && mount.read_only);
-        binds
-            .map(|mount| mount.source.trim_end_matches('/'))
-            .filter(|path| {
-                !is_system_path(path) && !self.options.is_shared_path(path) && !path.contains("{{")
-            })
+        binds.filter_map(|mount| data_folder(mount, &self.options))
     }
 
     /// An input that has files on other nodes and none on `node`, with one of those nodes.

@@ -15,6 +15,7 @@ mod placement;
 mod plan;
 pub mod records;
 pub mod restore;
+pub mod restore_hold;
 pub mod survey;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ mod writers;
 
 pub(crate) use copies::is_external;
 pub(crate) use guard::rollback_obstacle;
-pub use guard::{Guard, Sharing, undeclared_sharing};
+pub use guard::{Guard, Sharing, successors, undeclared_sharing};
 pub use names::is_local;
 pub(crate) use names::{VolumeName, sources};
 pub(crate) use placement::{
@@ -36,6 +37,7 @@ pub(crate) use writers::{conflict, is_exclusive, obstacle};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{NETWORK_OF, ServiceOptions};
 use shoal_api_types::swarm::ModeKind;
+use shoal_node_core_host::data::host_path;
 use shoal_raft_objects::{Annotations, NodeId, ServiceSpec, Task, TaskSpec};
 use shoal_raft_store::State;
 use std::cell::OnceCell;
@@ -107,7 +109,12 @@ pub(crate) fn names_and_paths(state: &State, task: &Task) -> Vec<VolumeName> {
     Replica::of(state, task).names_and_paths()
 }
 
-/// The same for a replica of `spec`, each with its path in the container if the spec has one.
+/// The names whose absence can make the task wait.
+pub(crate) fn awaited(state: &State, task: &Task) -> Vec<VolumeName> {
+    Replica::of(state, task).awaited()
+}
+
+/// Like `names_and_paths()` for a replica of `spec`, each with its path in the container if the spec has one.
 pub(crate) fn targets(state: &State, spec: &ServiceSpec, slot: u64) -> Vec<(VolumeName, String)> {
     let task = prototype(state, spec, slot);
     let mut volumes = task.spec.mounts().filter(|mount| is_local(mount));
@@ -119,7 +126,7 @@ pub(crate) fn targets(state: &State, spec: &ServiceSpec, slot: u64) -> Vec<(Volu
         let bind = || {
             task.spec
                 .mounts()
-                .find(|mount| name.fixed() == Some(mount.source.trim_end_matches('/')))
+                .find(|mount| name.is_path() && name.fixed() == host_path(mount))
         };
         let target = volumes.next().or_else(bind).map(|mount| mount.target.clone());
         (name, target.unwrap_or_default())

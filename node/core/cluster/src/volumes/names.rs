@@ -1,9 +1,8 @@
 //! The names that a replica's local volumes and host paths have on nodes, with templates such as `data{{.Task.Slot}}` expanded.
 
 use super::{Affinity, Replica};
-use crate::node_loss::Policy;
 use shoal_api_types::mount::{Mount, MountType};
-use shoal_node_core_host::data::is_system_path;
+use shoal_node_core_host::data::data_folder;
 use shoal_node_core_host::task::volume_name;
 use shoal_raft_objects::{
     Annotations, CopyState, Node, NodeId, Task, TaskSpec, VolumeStorage, generated_prefix,
@@ -45,6 +44,7 @@ impl Replica<'_> {
         names
     }
 
+    /// The names that get a record.
     pub(super) fn names_and_paths(&self) -> Vec<VolumeName> {
         let mut names = self.names();
         names.extend(
@@ -54,11 +54,11 @@ impl Replica<'_> {
         names
     }
 
-    /// The names that get a record. The policy `wait` finds a replica's node by its host paths once its tasks are gone.
-    pub(super) fn recorded(&self) -> Vec<VolumeName> {
-        match self.spec.map(Policy::of) {
-            Some(Policy::Wait) => self.names_and_paths(),
-            _ => self.names(),
+    /// The names whose absence can make the task wait. Sticky replicas that have a folder on each node do not wait for one.
+    pub(super) fn awaited(&self) -> Vec<VolumeName> {
+        match self.is_strict() || self.has_one_copy() {
+            true => self.names_and_paths(),
+            false => self.names(),
         }
     }
 
@@ -72,14 +72,9 @@ impl Replica<'_> {
     }
 
     pub(super) fn paths<'s>(&'s self, spec: &'s TaskSpec) -> impl Iterator<Item = VolumeName> + 's {
-        let binds = spec
-            .mounts()
-            .filter(|mount| mount.kind == MountType::Bind && !mount.read_only);
-        binds
-            .map(|mount| mount.source.trim_end_matches('/'))
-            .filter(|path| {
-                !is_system_path(path) && !self.options.is_shared_path(path) && !path.contains("{{")
-            })
+        spec.mounts()
+            .filter(|mount| !mount.read_only)
+            .filter_map(|mount| data_folder(mount, &self.options))
             .map(|path| VolumeName::plain(path, true))
     }
 

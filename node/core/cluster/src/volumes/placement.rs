@@ -1,5 +1,7 @@
 //! The nodes on which a replica has its data. Any other node would make empty volumes of the same names.
 
+mod recorded;
+
 use super::copies::{Place, copies};
 use super::{Affinity, Replica, VolumeName, network_owner, records, sources};
 use crate::node_loss::Policy;
@@ -48,7 +50,7 @@ impl Binding {
         let text = match (first, ids.first().and_then(|id| records::get(state, &volume, id))) {
             (Some(node), _) => format!("volume {volume} is on {}{more}", node.display_name()),
             (None, Some(record)) => format!(
-                "volume {volume} is on a removed node ({}): restore it with `shoal volume restore`, choose another copy with \
+                "volume {volume} is on a removed node ({}): restore it with `shoal data restore` or `shoal volume restore`, choose another copy with \
                  `shoal volume use`, or start without it after `shoal volume release {volume}`",
                 record.hostname
             ),
@@ -87,7 +89,7 @@ pub(crate) fn binding(state: &State, task: &Task) -> Option<Binding> {
     }
     let replica = Replica::of(state, task);
     if let Some(node) = moves::pinned_node(state, task) {
-        let names = replica.names();
+        let names = replica.names_and_paths();
         return Some(Binding::new(
             state,
             names.first()?,
@@ -148,6 +150,9 @@ impl Replica<'_> {
         if let Some(binding) = self.locate_recovered(&names) {
             return Some(binding);
         }
+        if names.is_empty() {
+            return self.locate_folder();
+        }
         // Any other name only makes nodes preferred.
         names.retain(|name| waits || name.per_replica || self.last_node(name).is_some());
         let places: Vec<_> = names.iter().map(|name| (name, self.place(name))).collect();
@@ -155,29 +160,6 @@ impl Replica<'_> {
             true => self.locate_all(&places),
             false => self.locate_most(&places),
         }
-    }
-
-    /// A sticky replica leaves its data when an operator removes its node. A recovery removes all nodes without that decision,
-    /// so the replica is bound until it has run with its data again.
-    fn locate_recovered(&self, names: &[VolumeName]) -> Option<Binding> {
-        let state = self.state;
-        if self.is_strict() || state.backup_targets().is_empty() {
-            return None;
-        }
-        let created = state.cluster()?.meta.created_at;
-        let (name, nodes) = names.iter().find_map(|name| {
-            let inherited = records::named(state, name.fixed()?).filter(|copy| {
-                copy.state == CopyState::Current
-                    && copy.last_user.as_ref().is_some_and(|user| user.at < created)
-            });
-            let nodes: Vec<_> = inherited.map(|copy| copy.node.clone()).collect();
-            let has_run_here = || self.last_node(name).is_some_and(|node| !nodes.contains(node));
-            (!nodes.is_empty() && !has_run_here()).then_some((name, nodes))
-        })?;
-        let places: Vec<_> = names.iter().map(|name| (name, self.place(name))).collect();
-        // A copy names only one of the replicas that shared it.
-        self.locate_all(&places)
-            .or_else(|| Some(Binding::new(state, name, &nodes, Cause::Data)))
     }
 
     /// The nodes that have all of the data.

@@ -59,7 +59,9 @@ pub(crate) fn store(state: &State, mut record: Volume) -> Option<Write> {
     let old = state
         .volume(&record.id)
         .filter(|_| record.state != CopyState::Found);
-    if old.is_some_and(|old| (&old.members, old.missing) != (&record.members, record.missing)) {
+    if old.is_some_and(|old| {
+        (&old.members, old.missing, old.reverted) != (&record.members, record.missing, record.reverted)
+    }) {
         record.mark_changed();
     }
     match state.volume(&record.id) {
@@ -120,7 +122,7 @@ pub(crate) fn observe(draft: &mut Draft<'_>, service: &ServiceId) {
     tasks.sort_by(|a, b| by_age(b, a));
     let mut superseded = BTreeSet::new();
     for task in &tasks {
-        let names = Replica::of(draft.state(), task).recorded();
+        let names = Replica::of(draft.state(), task).names_and_paths();
         for name in names.iter().filter(|name| name.mounted) {
             let key = (task.slot, name.shown(None));
             if superseded.contains(&key) {
@@ -143,7 +145,8 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
     if !enabled(draft.state()) || task.slot == 0 {
         return existing;
     }
-    for name in super::names(draft.state(), task)
+    let awaited = super::awaited(draft.state(), task);
+    for name in super::names_and_paths(draft.state(), task)
         .iter()
         .filter(|name| name.mounted)
     {
@@ -158,7 +161,10 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
                 existing.push(text.clone());
                 CopyState::Current
             }
-            Some(CopyState::Current) if data::is_required(state, task) => {
+            Some(CopyState::Current)
+                if (data::is_required(state, task) && name.is_among(&awaited))
+                    || data::is_required_by_other(state, task, &text) =>
+            {
                 existing.push(text);
                 continue;
             }
@@ -251,12 +257,13 @@ impl Replica<'_> {
 /// Makes the copy on `node` the current one, and all others outdated.
 pub fn choose(state: &State, name: &str, node: &NodeId) -> Result<Vec<Write>, String> {
     let records = chosen(state, name, node)?.into_iter();
-    Ok(records.filter_map(|record| store(state, record)).collect())
+    let writes = records.filter_map(|record| store(state, record));
+    Ok(writes.chain(data::reverted::accept(state, name, node)).collect())
 }
 
 pub(super) fn chosen(state: &State, name: &str, node: &NodeId) -> Result<Vec<Volume>, String> {
-    let record =
-        get(state, name, node).filter(|record| record.state != CopyState::Removed && !record.missing);
+    let record = get(state, name, node)
+        .filter(|record| record.state != CopyState::Removed && (!record.missing || record.reverted));
     if record.ok_or("the node has no such volume")?.state == CopyState::External {
         return Ok(Vec::new());
     }
@@ -309,6 +316,7 @@ fn check_idle<'a>(
         return Err("it is being moved: wait for that, or cancel the move".into());
     }
     crate::standby::check_settled(state, name)?;
+    super::restore_hold::check_data(state, name)?;
     let mut tasks = copies.flat_map(|copy| users(state, copy));
     // One that is about to be refused for missing data must not block the remedy.
     let has_started = |task: &Task| {
@@ -346,6 +354,7 @@ pub fn list(state: &State, name: Option<&str>) -> Vec<VolumeRecord> {
                 .unwrap_or_default(),
             last_used_at: user.map(|user| shoal_api_types::Timestamp::from_unix_nanos(user.at.0.into())),
             stack: user.map(|user| user.stack.clone()).unwrap_or_default(),
+            missing: record.missing,
         }
     };
     all.map(show).collect()

@@ -4,6 +4,7 @@ use super::records::{self, changed, users};
 use super::{Affinity, Replica, prototypes};
 use crate::liveness;
 use crate::task::{is_wanted, occupies};
+use shoal_node_core_host::data::host_path;
 use shoal_node_core_host::task::volumes::generated_for;
 use shoal_raft_objects::{
     CopyState, FeatureLevel, FoundVolume, Kind, NodeId, NodeState, ServiceSpec, TaskState, Volume,
@@ -37,7 +38,7 @@ pub fn of_services<'a>(
             // A name with the node in it is found by the nodes' regular reports.
             names.extend(
                 replica
-                    .recorded()
+                    .names_and_paths()
                     .iter()
                     .filter_map(|name| name.fixed().map(str::to_owned)),
             );
@@ -61,7 +62,7 @@ pub fn of_waiting(state: &State) -> Option<VolumeQuery> {
                 .any(|task| match task.status.state {
                     TaskState::Pending => is_wanted(task) && task.status.err.contains("volume "),
                     TaskState::Rejected => {
-                        !task.existing_volumes.is_empty()
+                        !(task.existing_volumes.is_empty() && task.backup_counts.is_empty())
                             && state.clock().since(task.meta.entered) < Duration::from_secs(60)
                     }
                     _ => false,
@@ -98,7 +99,7 @@ pub fn forget_unused(state: &State) -> Vec<Write> {
         .services()
         .iter()
         .flat_map(|service| service.spec.task_template.mounts());
-    let named: BTreeSet<&str> = mounts.map(|mount| mount.source.trim_end_matches('/')).collect();
+    let named: BTreeSet<&str> = mounts.filter_map(host_path).collect();
     let is_unnamed = |record: &Volume| {
         record.name.starts_with('/')
             && matches!(record.state, CopyState::Found | CopyState::External)
@@ -147,6 +148,9 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
         }) {
             match found.get(name) {
                 Some(found) if found.removed => writes.extend(absent(state, name, node, true)),
+                Some(found) if found.substitute && is_current(state, name, node) => {
+                    writes.extend(absent(state, name, node, false))
+                }
                 Some(found) => match before_rejoining(state, node, found) {
                     Some(old) => {
                         let mut new = changed(state, name, node, CopyState::Current);
@@ -169,6 +173,23 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
         }
     }
     writes
+}
+
+fn is_current(state: &State, name: &str, node: &NodeId) -> bool {
+    records::get(state, name, node).is_some_and(|copy| copy.state == CopyState::Current)
+}
+
+/// The query that makes a node accept the substitutes which replace no current data.
+pub fn of_harmless_substitutes(state: &State, node: &NodeId, report: &[FoundVolume]) -> Option<VolumeQuery> {
+    let harmless = report
+        .iter()
+        .filter(|found| found.substitute && !is_current(state, &found.name, node));
+    let names: Vec<String> = harmless.map(|found| found.name.clone()).collect();
+    (!names.is_empty()).then(|| VolumeQuery {
+        names,
+        accept: true,
+        ..VolumeQuery::default()
+    })
 }
 
 /// The record of the same copy from before its host left the cluster and joined again, or before a restore of the cluster.
@@ -226,6 +247,7 @@ fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
     };
     let mut record = changed(state, &found.name, node, to);
     record.empty = (to == Found && found.empty) || is_unused;
+    crate::data::reverted::judge(state, &mut record, found);
     if to == Found {
         record.identity = found.identity.chars().take(128).collect();
     }
@@ -249,9 +271,10 @@ fn absent(state: &State, name: &str, node: &NodeId, was_removed: bool) -> Option
             .any(|task| occupies(task) && task.status.state >= TaskState::Ready),
     };
     let is_needed = match name.starts_with('/') {
-        // The daemon removes no folders. A user does, after removing their services.
+        // The deletion of a folder counts as intended only after the removal of its services.
         true => {
-            record.missing
+            !was_removed
+                || record.missing
                 || tasks.iter().any(|task| task.desired < TaskState::Remove)
                 || record
                     .members
@@ -273,6 +296,7 @@ fn absent(state: &State, name: &str, node: &NodeId, was_removed: bool) -> Option
         false if record.state == CopyState::Current && is_needed && !was_never_created => {
             let missing = Volume {
                 missing: true,
+                reverted: false,
                 ..Volume::clone(record)
             };
             records::store(state, missing)

@@ -1,6 +1,7 @@
 //! The leader's step on three nodes whose agents obey at once.
 
 mod guard;
+mod sets;
 
 use super::restore::Restore;
 use super::survey::{self, Reports};
@@ -11,8 +12,8 @@ use shoal_api_types::backup::Subject;
 use shoal_api_types::swarm::{VolumePlan, VolumePlanRequest};
 use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{
-    Availability, BackupTarget, Cluster, FeatureLevel, FoundVolume, IdSource, Kind, Node, NodeState,
-    Proposal, Service, ServiceSpec, TaskState, TaskStatus, Time, Write,
+    Availability, Cluster, FeatureLevel, FoundVolume, IdSource, Kind, Node, NodeState, Proposal, Service,
+    ServiceSpec, TaskState, TaskStatus, Time, Write,
 };
 use shoal_raft_store::{Outcome, State};
 
@@ -98,7 +99,11 @@ impl World {
                 let status = TaskStatus {
                     state,
                     container: (state == TaskState::Running).then(|| ContainerStatus {
-                        writes_volume: true,
+                        writes_volume: task.service.labels.contains_key("shoal.compose")
+                            || task
+                                .spec
+                                .mounts()
+                                .any(|mount| super::is_local(mount) && !mount.read_only),
                         ..ContainerStatus::default()
                     }),
                     ..TaskStatus::default()
@@ -485,12 +490,7 @@ fn sticky_replicas_wait_for_their_data_after_a_recovery() {
     world.deploy(spec("db", "", "data", 1));
     world.deploy(spec("web", "", "cache", 4));
     let cluster = Cluster::clone(world.state.cluster().expect("a cluster"));
-    let target = BackupTarget {
-        id: "t".into(),
-        name: "t".into(),
-        ..BackupTarget::default()
-    };
-    let mut writes = vec![Write::Create(cluster.into()), Write::Create(target.into())];
+    let mut writes = vec![Write::Create(cluster.into())];
     writes.extend(world.state.nodes().iter().map(|node| {
         let id = format!("new-{}", node.id).as_str().into();
         Write::Create(

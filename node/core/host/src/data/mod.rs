@@ -10,7 +10,7 @@ pub use system_paths::is_system_path;
 use crate::binds::clean;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{Affinity, ServiceOptions, VOLUME_LEAVE};
-use shoal_api_types::mount::Mount;
+use shoal_api_types::mount::{Mount, MountType};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -86,6 +86,18 @@ pub fn bound_device(mount: &Mount) -> Option<&str> {
         .any(|option| matches!(option, "bind" | "rbind"));
     let device = options.get("device")?;
     (binds && device.starts_with('/')).then_some(device)
+}
+
+/// The source of a bind mount, or the path that a volume binds, without a final slash.
+pub fn host_path(mount: &Mount) -> Option<&str> {
+    let source = (mount.kind == MountType::Bind).then_some(mount.source.as_str());
+    Some(source.or_else(|| bound_device(mount))?.trim_end_matches('/'))
+}
+
+/// The mount's host path, if it holds data of one node for a service with these options.
+pub fn data_folder<'a>(mount: &'a Mount, options: &ServiceOptions<'_>) -> Option<&'a str> {
+    host_path(mount)
+        .filter(|path| !is_system_path(path) && !options.is_shared_path(path) && !path.contains("{{"))
 }
 
 /// An image's name without tag and digest. Two users of one repository are taken for the same program.

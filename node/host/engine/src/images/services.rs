@@ -70,6 +70,13 @@ impl ImagesService {
         Ok(digest.map_err(error)?.to_string())
     }
 
+    /// The `VOLUME`s of an image in its registry.
+    pub async fn remote_volumes(&self, name: &str, auth: Option<AuthConfig>) -> Result<Vec<String>> {
+        let name = Reference::parse(name).map_err(error)?;
+        let file = self.store.remote_config(&name, auth).await.map_err(error)?;
+        Ok(file.config.volumes.keys().cloned().collect())
+    }
+
     /// Makes sure that the image is here for a task of `service`, and returns its id. With `tagged_at` it gets the pin's name,
     /// unless that is in better use.
     pub async fn bring_pinned(

@@ -151,6 +151,7 @@ fn a_moved_image_volume_needs_confirmation(host: &Host) {
     let refusal = [
         "moved its VOLUME from /pg/data to /pg",
         "--leave-data VOLUME:/pg/data",
+        "nothing was changed",
     ];
     assert!(p.restarted_by(|| p.expect(DEPLOY, 1, &refusal)).is_empty());
     let confirmed = || p.expect(&format!("{DEPLOY} --leave-data VOLUME:/pg/data"), 0, &[]);

@@ -8,9 +8,9 @@ use crate::volumes::{Affinity, Replica, VolumeName, is_ruled_out, prototypes, re
 use shoal_api_types::labels::ServiceOptions;
 use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::swarm::ModeKind;
-use shoal_node_core_host::data::{Location, absolute, is_guarded, unless_confirmed};
+use shoal_node_core_host::data::{Location, absolute, is_guarded, repository, unless_confirmed};
 use shoal_node_core_host::task::volumes::{generated_for, generated_name};
-use shoal_raft_objects::{CopyState, NodeId, Service, ServiceSpec, TaskState};
+use shoal_raft_objects::{CopyState, NodeId, Service, ServiceSpec, TaskState, image_of};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
@@ -40,16 +40,46 @@ pub(super) fn risks(state: &State, new: &ServiceSpec, all: &[ServiceSpec], prune
                 change.compare_mounts(old);
                 change.compare_generated(&old.spec.name, Some(&old.spec));
             }
-            change.risks.retain(|risk| {
-                let mut mounts = all.iter().flat_map(|spec| spec.task_template.mounts());
-                !mounts.any(|mount| locate(mount, &mount.source).as_ref() == Some(&risk.data))
-            });
+            change.forget_mounted(all);
+            // The plan of `shoal stack deploy` checks this, because only it knows which services return.
+            if !ServiceOptions::of(&new.labels).compose {
+                change.risks.extend(of_removed(state, new, all));
+            }
             change.compare_with_removed();
             change.compare_generated(&new.name, None);
             change.compare_nodes(None);
         }
         _ => {}
     }
+    change.risks
+}
+
+/// The anonymous volumes of a removed service that `new` continues under another name. `docker stack deploy --prune` also
+/// removes a service before it creates its successor.
+pub(super) fn of_removed(state: &State, new: &ServiceSpec, all: &[ServiceSpec]) -> Vec<Risk> {
+    let members = || crate::data::current(state).flat_map(|copy| &copy.members);
+    if new.mode.is_job()
+        || state.service_named(&new.name).is_some()
+        || members().any(|old| old.service == new.name)
+    {
+        return Vec::new();
+    }
+    let program = repository(image_of(&new.task_template));
+    let former = members().filter(|old| {
+        Some(&old.stack) == stack(new)
+            && old.program == program
+            && state.service_named(&old.service).is_none()
+            && all.iter().all(|spec| spec.name != old.service)
+    });
+    let mut change = Change {
+        state,
+        new,
+        risks: Vec::new(),
+    };
+    for service in former.map(|old| &old.service).collect::<BTreeSet<_>>() {
+        change.compare_generated(service, None);
+    }
+    change.forget_mounted(all);
     change.risks
 }
 
@@ -101,6 +131,14 @@ fn replacement(
 }
 
 impl Change<'_> {
+    /// Data that one of `all` mounts is not left behind.
+    fn forget_mounted(&mut self, all: &[ServiceSpec]) {
+        self.risks.retain(|risk| {
+            let mut mounts = all.iter().flat_map(|spec| spec.task_template.mounts());
+            !mounts.any(|mount| locate(mount, &mount.source).as_ref() == Some(&risk.data))
+        });
+    }
+
     fn add(&mut self, data: Location, node: &NodeId, evidence: Evidence, subject: String, effect: &str) {
         let problem = format!(
             "{effect}, and the files in {data} on {} would be left behind",
@@ -111,6 +149,7 @@ impl Change<'_> {
                 data,
                 node: node.clone(),
                 evidence,
+                alias: None,
                 subject,
                 message,
             });

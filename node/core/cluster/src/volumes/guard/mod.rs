@@ -3,10 +3,12 @@
 //! The specs and records show what is at stake. The nodes are asked only then, because data without files needs no guard.
 //! `core/host::data` has the rule for an image's `VOLUME`s, which managers do not know.
 
+mod images;
 mod leaving;
 mod mounts;
 mod servers;
 
+pub use images::successors;
 pub(crate) use leaving::rollback_obstacle;
 pub use servers::{Sharing, undeclared_sharing};
 
@@ -31,6 +33,8 @@ struct Risk {
     data: Location,
     node: NodeId,
     evidence: Evidence,
+    /// Another host path. The refusal applies only if symbolic links lead both to the same files.
+    alias: Option<Location>,
     /// A service gets one refusal for each subject.
     subject: String,
     message: String,
@@ -60,6 +64,14 @@ impl<'a> Guard<'a> {
         Self { state, specs, risks }
     }
 
+    /// For specs that are a whole file: also refuses the rename of a service that was removed earlier.
+    pub fn add_removed_services(&mut self) {
+        for spec in self.specs {
+            let own = leaving::of_removed(self.state, spec, self.specs).into_iter();
+            self.risks.extend(own.map(|risk| (spec.name.as_str(), risk)));
+        }
+    }
+
     /// Also refuses changed project files that their volume would not take.
     pub fn add_project_files(&mut self) {
         for spec in self.specs {
@@ -85,6 +97,7 @@ impl<'a> Guard<'a> {
                         data: data.clone(),
                         node: copy.node.clone(),
                         evidence: Evidence::Skipped(files.to_string()),
+                        alias: None,
                         subject: mount.target.clone(),
                         message,
                     };
@@ -96,7 +109,11 @@ impl<'a> Guard<'a> {
 
     /// The query for [`Guard::nodes`]; None if nothing is at stake.
     pub fn query(&self) -> Option<VolumeQuery> {
-        let names: BTreeSet<&str> = self.risks.iter().map(|(_, risk)| risk.data.split().0).collect();
+        let all = self
+            .risks
+            .iter()
+            .flat_map(|(_, risk)| risk.alias.iter().chain([&risk.data]));
+        let names: BTreeSet<&str> = all.map(|data| data.split().0).collect();
         let mut folders: Vec<_> = self.risks.iter().filter_map(|(_, risk)| risk.folder()).collect();
         folders.dedup();
         (!names.is_empty()).then(|| VolumeQuery {
@@ -141,6 +158,17 @@ impl Risk {
         let (name, query) = (self.data.split().0, self.folder());
         let (record, report) = (records::get(state, name, &self.node), reports.get(&self.node));
         let found = report.into_iter().flatten().find(|found| found.name == name);
+        let mut message = self.message.clone();
+        if let Some(alias) = &self.alias {
+            let other = report?
+                .iter()
+                .find(|other| other.name == alias.as_str() && !other.empty)?;
+            let (own, theirs) = (Location::of(&other.real_path)?, Location::of(&found?.real_path)?);
+            message = format!(
+                "{alias} has the files of {}; {message}",
+                own.overlap(&theirs)?.as_str()
+            );
+        }
         let mut folders = found.iter().flat_map(|found| &found.folders);
         let files = folders
             .find(|folder| Some(&folder.query) == query.as_ref())
@@ -162,7 +190,7 @@ impl Risk {
             ),
             (None, None) => (report.is_none(), false),
         };
-        (has_files && !(is_external && self.evidence == Evidence::LocalFiles)).then(|| self.message.clone())
+        (has_files && !(is_external && self.evidence == Evidence::LocalFiles)).then_some(message)
     }
 }
 

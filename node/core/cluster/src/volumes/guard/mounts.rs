@@ -5,7 +5,7 @@ use crate::task::by_age;
 use crate::volumes::{VolumeName, prototypes, records};
 use shoal_api_types::event::STACK;
 use shoal_api_types::mount::{Mount, MountType};
-use shoal_node_core_host::data::{Location, absolute, bound_device, repository};
+use shoal_node_core_host::data::{Location, absolute, bound_device, host_path, repository};
 use shoal_node_core_host::task::volume_name;
 use shoal_raft_objects::{CopyState, NodeId, Service, ServiceSpec, Task, TaskSpec, TaskState, image_of};
 use shoal_raft_store::State;
@@ -124,7 +124,7 @@ pub(super) fn replicas(state: &State, service: &Service, mount: &Mount) -> BTree
     // The records outlive tasks, and follow moves and restores.
     for task in prototypes(state, &service.spec) {
         let volumes = VolumeName::all(&task, &task.spec);
-        let path = mount.source.trim_end_matches('/');
+        let path = host_path(mount).unwrap_or(&mount.source);
         for name in volumes.iter().filter_map(VolumeName::fixed).chain([path]) {
             for copy in records::named(state, name).filter(|copy| copy.state == CopyState::Current) {
                 let placed = Placed {
@@ -148,7 +148,7 @@ pub(super) fn replicas(state: &State, service: &Service, mount: &Mount) -> BTree
             }
         }
     }
-    // Outside a group a host path has no record.
+    // Earlier releases recorded a host path only in a group.
     if all.is_empty() && state.tasks_of_service(&service.id).next().is_none() {
         let nodes = state.nodes().iter();
         let nodes = nodes

@@ -96,7 +96,10 @@ fn against(state: &State, owner: &Service, old: Option<&ServiceSpec>, new: &Serv
     let mut all = Vec::new();
     for (mount, theirs) in written(&owner.spec) {
         let may_meet = |(own, data): (&Mount, Location)| {
-            data.overlap(&theirs).is_some() || own.source.contains("{{") || mount.source.contains("{{")
+            data.overlap(&theirs).is_some()
+                || (data.is_path() && theirs.is_path())
+                || own.source.contains("{{")
+                || mount.source.contains("{{")
         };
         // Its next task waits for the volume.
         let yields = || options.affinity == Affinity::Strict && is_local(mount) && is_idle();
@@ -109,15 +112,21 @@ fn against(state: &State, owner: &Service, old: Option<&ServiceSpec>, new: &Serv
             else {
                 continue;
             };
-            let common = |spec: &ServiceSpec| -> Vec<Location> {
+            let reached = |spec: &ServiceSpec| -> Vec<Location> {
                 let reaches = constraint::satisfies(node, &spec.task_template);
-                let own = written(spec)
-                    .filter(|_| reaches)
-                    .filter_map(|(own, _)| placed.locate(state, spec, own));
-                own.filter_map(|own| own.overlap(&theirs).cloned()).collect()
+                let own = written(spec).filter(|_| reaches);
+                own.filter_map(|(own, _)| placed.locate(state, spec, own))
+                    .collect()
             };
-            let before = old.map(common).unwrap_or_default();
-            for data in common(new) {
+            let before = old.map(reached).unwrap_or_default();
+            for own in reached(new) {
+                let (data, alias) = match own.overlap(&theirs) {
+                    Some(inner) => (inner.clone(), None),
+                    None if own.is_path() && theirs.is_path() && !before.contains(&own) => {
+                        (theirs.clone(), Some(own.clone()))
+                    }
+                    None => continue,
+                };
                 // Different programs commonly meet on network storage.
                 let evidence = match is_same_program(&owner.spec, new) {
                     _ if before.iter().any(|had| data.overlap(had) == Some(&data)) => continue,
@@ -136,6 +145,7 @@ fn against(state: &State, owner: &Service, old: Option<&ServiceSpec>, new: &Serv
                     data,
                     node: node.id.clone(),
                     evidence,
+                    alias,
                     message,
                 });
             }

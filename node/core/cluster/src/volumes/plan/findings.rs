@@ -6,6 +6,7 @@ use crate::task::occupies;
 use crate::volumes::copies::{Place, copies};
 use crate::volumes::placement::describe;
 use crate::volumes::{Affinity, Binding, Replica, VolumeName, affinity, sources};
+use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{Shared, VOLUME_AFFINITY, VOLUME_SHARED};
 use shoal_api_types::swarm::{ModeKind, VolumeFinding};
 use shoal_raft_objects::{CopyState, NodeId, NodeState, ServiceSpec, Task, TaskState};
@@ -115,7 +116,16 @@ impl Planner<'_> {
         let Some(first) = self.request.services.first() else {
             return;
         };
-        for pruned in &self.request.pruned {
+        // A new service may be the new name of one that was removed earlier.
+        let specs = &self.request.services;
+        let adds = specs.iter().any(|spec| state.service_named(&spec.name).is_none());
+        let users = crate::data::current(state).filter_map(|copy| copy.last_user.as_ref());
+        let removed = users.filter(|user| {
+            adds && Some(&user.stack) == first.labels.get(STACK)
+                && state.service_named(&user.service).is_none()
+                && specs.iter().all(|spec| spec.name != user.service)
+        });
+        for pruned in removed.map(|user| &user.service).chain(&self.request.pruned) {
             let prefix = format!("{pruned}.");
             for copy in state
                 .volumes()

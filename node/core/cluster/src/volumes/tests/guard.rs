@@ -9,7 +9,7 @@ use shoal_node_core_host::task::volumes::generated_name;
 use shoal_raft_objects::{Availability, FoundVolume, ServiceSpec, Time};
 
 /// A name with `_` is in a stack. Each mount is `SOURCE[/SUBPATH]:TARGET[:ro]`.
-fn service(name: &str, labels: &str, mounts: &str) -> ServiceSpec {
+pub(super) fn service(name: &str, labels: &str, mounts: &str) -> ServiceSpec {
     let mut spec = spec(name, labels, "", 1);
     spec.labels.extend(
         name.split_once('_')
@@ -30,7 +30,7 @@ fn service(name: &str, labels: &str, mounts: &str) -> ServiceSpec {
     spec
 }
 
-fn compose(mut spec: ServiceSpec) -> ServiceSpec {
+pub(super) fn compose(mut spec: ServiceSpec) -> ServiceSpec {
     spec.labels.insert("shoal.compose".into(), "true".into());
     spec
 }
@@ -48,12 +48,14 @@ fn running(spec: ServiceSpec) -> World {
 }
 
 impl World {
-    /// All data has files, unless its name says otherwise.
+    /// All data has files, unless its name says otherwise. `/link` is a link to `/srv`.
     fn refusal(&self, spec: ServiceSpec, pruned: &[String]) -> String {
         let specs = [spec];
-        let guard = Guard::new(&self.state, Time(1), &specs, pruned);
+        let mut guard = Guard::new(&self.state, Time(1), &specs, pruned);
+        guard.add_removed_services();
         let found = |name: String| FoundVolume {
             empty: name.contains("empty"),
+            real_path: name.replace("/link", "/srv"),
             name,
             ..FoundVolume::default()
         };
@@ -171,6 +173,22 @@ fn anonymous_volumes_are_guarded_like_named_ones() {
     let renamed = |mounts: &str| world.refusal(compose(service("s_pg", STRICT, mounts)), &["s_db".into()]);
     assert!(renamed("").contains(&name));
     assert_eq!(renamed(&format!("{name}:/d")), "");
+
+    world.remove("s_db");
+    world.expect_refusal(compose(service("s_pg", STRICT, "")), &name);
+    world.expect_refusal(service("s_pg", &format!("leave={name}"), ""), "");
+    world.expect_refusal(service("s_pg", "", &format!("{name}:/d")), "");
+    world.expect_refusal(service("other_pg", "", ""), "");
+    let by_docker = [service("s_pg", "", "")];
+    assert!(
+        Guard::new(&world.state, Time(1), &by_docker, &[])
+            .query()
+            .is_some()
+    );
+    let both = ["s_pg", "s_db"].map(|name| compose(service(name, STRICT, "")));
+    let mut guard = Guard::new(&world.state, Time(1), &both, &[]);
+    guard.add_removed_services();
+    assert_eq!(guard.query(), None);
 }
 
 #[test]
@@ -186,6 +204,9 @@ fn a_second_server_is_refused_or_else_reported() {
         "/srv/db/:/x",
         "/srv/db/base:/x",
         "/srv:/x",
+        "/link/db:/x",
+        "/link/db/base:/x",
+        "/link:/x",
         "/var/lib/docker/volumes/a/_data:/x",
     ] {
         for name in ["staging_db", "plain"] {
@@ -197,7 +218,11 @@ fn a_second_server_is_refused_or_else_reported() {
         world.expect_refusal(service("prod_worker", "", mounts), "");
     }
     world.expect_refusal(
-        service("staging_db", "", "/srv/db2:/x /run/x.sock:/s /:/host empty:/f"),
+        service(
+            "staging_db",
+            "",
+            "/srv/db2:/x /link/db3:/y /run/x.sock:/s /:/host empty:/f",
+        ),
         "",
     );
     assert!(undeclared_sharing(&world.state).is_empty());

@@ -1,0 +1,126 @@
+//! Data sets, and the policies that they keep.
+
+use super::guard::{compose, service};
+use super::{GROUP, STRICT, World};
+use crate::data::{self, DataSet, protection};
+use crate::volumes::records;
+use shoal_api_types::labels::{BACKUP, STACK_REVISION};
+use shoal_raft_objects::{Availability, ServiceSpec};
+
+fn backed_up(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.labels.insert(BACKUP.into(), "store".into());
+    spec
+}
+
+fn outline(world: &World) -> Vec<String> {
+    let line = |set: &DataSet| {
+        let mut words = vec![set.name()];
+        words.extend(
+            set.volumes
+                .iter()
+                .chain(&set.folders)
+                .chain(&set.uncovered)
+                .cloned(),
+        );
+        words.extend(
+            set.policies
+                .iter()
+                .filter_map(|policy| policy.labels.get(BACKUP).cloned()),
+        );
+        words.extend(set.removed.then(|| "removed".into()));
+        words.join(" ")
+    };
+    data::sets(&world.state).iter().map(line).collect()
+}
+
+#[test]
+fn sets_have_folders_and_outlive_their_services() {
+    let mut world = World::new();
+    world.deploy(service(
+        "plain",
+        "",
+        "/srv/files:/d /run/x.sock:/s /srv/conf:/c:ro",
+    ));
+    world.deploy(service("stateless", "", ""));
+    world.deploy(service("s_db", GROUP, "a:/d /srv/db:/e"));
+    world.deploy(service("s_admin", GROUP, "a:/d:ro"));
+    assert_eq!(outline(&world), ["plain.1 /srv/files", "s_db.1 a /srv/db"]);
+    let before = data::sets(&world.state).remove(1);
+    for name in ["plain", "s_db", "s_admin"] {
+        world.remove(name);
+    }
+    assert_eq!(
+        outline(&world),
+        ["plain.1 /srv/files removed", "s_db.1 a /srv/db removed"]
+    );
+    let after = data::sets(&world.state).remove(1);
+    assert_eq!(
+        (after.members, after.mounts, after.node, after.stack),
+        (before.members, before.mounts, before.node, before.stack)
+    );
+}
+
+#[test]
+fn a_group_keeps_the_backups_of_a_removed_member_until_they_are_ended() {
+    let mut world = World::new();
+    world.deploy(backed_up(service("s_db", GROUP, "a:/d b:/e")));
+    world.deploy(service("s_web", GROUP, "a:/d"));
+    world.remove("s_db");
+    assert_eq!(outline(&world), ["s_web.1 a b store"]);
+    assert!(data::end_inherited(&world.state, "s_web", |name| name == "s_db").is_empty());
+    world.write(data::end_inherited(&world.state, "s_web", |_| false));
+    world.settle();
+    assert_eq!(outline(&world), ["s_db.1 b removed", "s_web.1 a"]);
+}
+
+#[test]
+fn only_a_strict_replica_stays_with_its_folder() {
+    for (labels, place) in [(STRICT, "/srv/db is on n1"), ("", "n2")] {
+        let mut world = World::new();
+        world.deploy(service("db", labels, "/srv/db:/d"));
+        world.set("n1", Availability::Drain);
+        world.expect_waiting("db", place);
+        world.write(records::release(&world.state, "/srv/db", Some(&"n1".into())).expect("it is idle"));
+        world.settle();
+        assert_eq!(world.places("db"), "n2");
+    }
+}
+
+#[test]
+fn a_task_creates_no_substitute_for_the_data_of_another_service() {
+    let mut world = World::new();
+    world.set("n2", Availability::Pause);
+    world.set("n3", Availability::Pause);
+    world.deploy(service("s_db", STRICT, "a:/d"));
+    world.deploy(service("s_viewer", "affinity=none", "a:/d:ro"));
+    let viewer = world
+        .state
+        .tasks()
+        .iter()
+        .find(|task| task.service.name == "s_viewer");
+    assert_eq!(viewer.expect("a task").existing_volumes, ["a"]);
+}
+
+#[test]
+fn a_file_ends_the_label_that_an_earlier_release_deployed_from_it() {
+    let file = |revision: u64| {
+        let mut spec = compose(service("s_db", GROUP, "a:/d"));
+        spec.labels.insert(STACK_REVISION.into(), format!("{revision}/1"));
+        spec
+    };
+    // The specs that the earlier release stored. A label that was added by hand has the revision of the spec before it.
+    for (history, is_kept) in [
+        (vec![backed_up(file(1))], false),
+        (vec![file(1), backed_up(file(2))], false),
+        (vec![file(1), backed_up(file(1))], true),
+    ] {
+        let mut world = World::new();
+        history.into_iter().for_each(|spec| world.deploy(spec));
+        let stored = |world: &World| world.state.service_named("s_db").expect("a service").spec.clone();
+        for mut spec in [stored(&world), file(3), file(4)] {
+            protection::apply(&world.state, Some(&stored(&world)), &mut spec, false).expect("no conflict");
+            world.deploy(spec);
+        }
+        assert_eq!(stored(&world).labels.contains_key(BACKUP), is_kept);
+    }
+}

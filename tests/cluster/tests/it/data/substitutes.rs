@@ -1,0 +1,204 @@
+//! No task starts on other data than its own, and no change takes it off its data unnoticed.
+
+use super::{DEPLOY, LIMIT, Project, shoal};
+use crate::across_nodes::{has, name, ok, sh, words};
+use crate::conditions::Mounted;
+use crate::problems::await_problem;
+use crate::scheduled_backups::add_target;
+use shoal_tests_cluster::{Cluster, IMAGE};
+use shoal_tests_harness::{Guests, Registry, Tool, eventually, run_ok};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const HEAD: &str = r#"
+version: "3.8"
+x-quick: &quick
+  image: IMAGE
+  command: sh -c "echo start >> /d/log; exec sleep 999"
+  stop_signal: SIGKILL
+  deploy: {update_config: {monitor: 300ms}, restart_policy: {delay: 200ms}}
+"#;
+
+fn file(volumes: &str, services: &[(&str, &str)]) -> String {
+    let mut file = format!("{HEAD}volumes: {{{volumes}}}\nservices:\n");
+    for (service, mount) in services {
+        file += &format!("  {service}: {{<<: *quick, volumes: ['{mount}']}}\n");
+    }
+    file
+}
+
+fn starts(folder: &Path) -> usize {
+    fs::read_to_string(folder.join("log")).map_or(0, |log| log.lines().count())
+}
+
+#[track_caller]
+fn await_starts(folder: &Path, count: usize) {
+    let what = format!("{} shows {count} starts", folder.display());
+    eventually(&what, LIMIT, || (starts(folder) == count).then_some(()));
+}
+
+fn mount(point: &Path) -> Mounted {
+    let disk = point.with_extension("disk");
+    fs::create_dir_all(&disk).unwrap();
+    run_ok(Command::new("mount").arg("--bind").arg(disk).arg(point));
+    Mounted(point.into())
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn no_task_starts_on_what_an_unmounted_disk_has_covered() {
+    // The daemon inherits this thread's mount namespace.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).expect("a mount namespace of its own");
+    run_ok(Command::new("mount").args(["--make-rslave", "/"]));
+    let mut c = Cluster::form(1, 0);
+    let host = &mut c.hosts[0];
+    let (srv, volumes) = (host.dir().join("srv"), host.data_root().join("volumes"));
+    let [files, device, single, gone] = ["files", "device", "single", "gone"].map(|name| srv.join(name));
+    let (data, reset) = (volumes.join("app_data/_data"), host.dir().join("reset"));
+    for folder in [&files, &device, &single] {
+        fs::create_dir_all(folder.join("stale")).unwrap();
+    }
+    let disks = [mount(&srv), mount(&volumes)];
+    fs::create_dir(&device).unwrap();
+    fs::create_dir(&single).unwrap();
+    let bind = |path: &Path| format!("{}:/d", path.display());
+    let declared = format!(
+        "data: , bound: {{driver_opts: {{type: none, o: bind, device: '{}'}}}}",
+        device.display()
+    );
+    let app = file(
+        &declared,
+        &[
+            ("db", "data:/d"),
+            ("device", "bound:/d"),
+            ("files", &bind(&files)),
+        ],
+    );
+    Project::new(host, "app", &app).expect(DEPLOY, 0, &[]);
+    let create = format!(
+        "service create -d --no-resolve-image --name single -l shoal.volumes.affinity=strict --restart-delay 200ms \
+         --mount type=bind,src={},dst=/d {IMAGE}",
+        single.display()
+    );
+    sh(host, &create, "echo start >> /d/log; exec sleep 999");
+    let old = Project::new(
+        host,
+        "old",
+        &file("", &[("gone", &bind(&gone)), ("reset", &bind(&reset))]),
+    );
+    old.expect(DEPLOY, 0, &[]);
+    for folder in [&data, &files, &device, &single, &gone, &reset] {
+        await_starts(folder, 1);
+    }
+    old.expect("rm old", 0, &[]);
+    let dir = old.dir;
+    fs::remove_dir_all(&reset).unwrap();
+    shoal(host, "service scale app_db=0", 0, &[]);
+
+    host.crash();
+    drop(disks);
+    host.start();
+    ok(host, &format!("run --rm -v app_data:/d {IMAGE} true"));
+    shoal(host, "service scale -d app_db=1", 0, &[]);
+    Project { host, dir }.expect(&format!("{DEPLOY} --detach"), 0, &[]);
+    // A folder that a user has deleted after `stack rm` is not missing.
+    await_starts(&reset, 1);
+    for service in ["app_db", "app_files", "app_device", "single", "old_gone"] {
+        await_problem(host, &format!("{service}=data-missing"), true);
+    }
+    assert_eq!(
+        [&data, &files, &device, &single, &gone].map(|folder| starts(folder)),
+        [0; 5]
+    );
+    assert_eq!(
+        shoal(host, "volume where --format {{.State}} app_data", 0, &[]),
+        "missing"
+    );
+    shoal(
+        host,
+        &format!("volume use {}/{}", name(host), files.display()),
+        0,
+        &[],
+    );
+    await_starts(&files, 1);
+
+    host.crash();
+    let _disks = [mount(&srv), mount(&volumes)];
+    host.start();
+    for folder in [&data, &device, &single, &gone] {
+        await_starts(folder, 2);
+    }
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn links_renames_and_new_images_are_refused_before_a_write() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let registry = Registry::start(Guests::Everybody, |program| host.command(program));
+    let newer = format!("{}/pg:18", registry.host);
+    ok(host, &format!("create --name base {IMAGE} true"));
+    host.docker_ok(&["commit", "--change", "VOLUME /d", "base", "pg:17"]);
+    host.docker_ok(&["commit", "--change", "VOLUME /e", "base", &newer]);
+    ok(host, &format!("push {newer}"));
+    ok(host, &format!("rmi {newer}"));
+    let (srv, link) = (host.dir().join("srv"), host.dir().join("link"));
+    std::os::unix::fs::symlink(&srv, &link).unwrap();
+    let services = file("", &[("db", "/d"), ("files", &format!("{}:/d", srv.display()))]);
+    let app = Project::new(host, "app", &services.replace("IMAGE", "pg:17"));
+    app.expect(DEPLOY, 0, &[]);
+    await_starts(&srv, 1);
+
+    let refusal = |line: String| host.docker_err(&words(&line));
+    let second = format!(
+        "service create -d --no-resolve-image --mount type=bind,src={},dst=/d {IMAGE}",
+        link.display()
+    );
+    has(&refusal(second), "service app_files writes to");
+    for flag in ["--no-resolve-image", "--quiet"] {
+        has(
+            &refusal(format!("service update -d {flag} --image {newer} app_db")),
+            "moved its VOLUME from /d to /e",
+        );
+    }
+    assert!(!ok(host, "service inspect app_db").contains(&newer));
+
+    app.edit("compose.yaml", "  db:", "  pg:");
+    let by_docker = format!(
+        "stack deploy --detach --prune --resolve-image never -c {}/compose.yaml app",
+        app.dir.display()
+    );
+    has(&refusal(by_docker), "shoal.volumes.leave=app_db.1.d-");
+    app.expect("rm app", 0, &[]);
+    app.expect(DEPLOY, 1, &["--leave-data app_db.1.d-"]);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn backups_continue_without_the_member_that_had_the_label() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    Project::new(
+        host,
+        "app",
+        &file("data: ", &[("db", "data:/d"), ("web", "data:/d")]),
+    )
+    .expect(DEPLOY, 0, &[]);
+    add_target(host, c.world.dir());
+    shoal(
+        host,
+        "service update -d --label-add shoal.backup=store --label-add shoal.volumes.max-freeze=20s app_db",
+        0,
+        &[],
+    );
+    ok(host, "service rm app_db");
+    shoal(host, "backup run app_web", 0, &[]);
+    shoal(
+        host,
+        "service update -d --label-add shoal.backup=off app_web",
+        0,
+        &["from a removed service end"],
+    );
+    shoal(host, "backup run app_web", 1, &[]);
+}
