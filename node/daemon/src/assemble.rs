@@ -244,6 +244,8 @@ async fn serve_with(
     tracing::info!(id = engine.id(), "API listening on {:?}", sockets.list);
 
     tokio::spawn(swarm.clone().keep_resuming());
+    let restores = backups.clone().keep_restoring();
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(restores));
     let notifier = shoal_node_problems::notify(problems);
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(notifier));
     tokio::spawn(

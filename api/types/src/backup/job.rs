@@ -9,6 +9,10 @@ use std::fmt;
 
 /// The repository with the cluster's state. Every target has it.
 pub const CLUSTER_REPOSITORY: &str = "cluster";
+/// Begins the tag with the number of files that a snapshot should have.
+pub const FILES_TAG: &str = "files=";
+/// restic's tag for the remains of a damaged snapshot.
+pub const REPAIRED_TAG: &str = "repaired";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -38,6 +42,8 @@ pub enum Operation {
     /// Reports restic's version, and ignores the repository.
     Version,
     Backup(BackupJob),
+    /// Backups from one point, each into its own repository.
+    BackupAll(Vec<(Repository, BackupJob)>),
     Snapshots,
     /// `prune` also deletes the data that no snapshot needs.
     Forget {
@@ -48,6 +54,14 @@ pub enum Operation {
     Check {
         subset: String,
     },
+    /// Drops lost and corrupt data from the index, so that the next backup uploads it again.
+    RepairData,
+    /// Replaces each snapshot that still lacks data with an incomplete one that has the rest.
+    RepairSnapshots,
+    /// Reports the identities of those volumes and host paths that exist, and ignores the repository.
+    Identify {
+        names: Vec<String>,
+    },
     /// Replaces the snapshot's volumes once all are on disk. `force` allows volumes that have files.
     Restore {
         snapshot: String,
@@ -57,6 +71,13 @@ pub enum Operation {
         /// The source's stack or project in the managers' records. A leader of 0.4.0 sends none.
         #[serde(default)]
         stack: Option<String>,
+    },
+    Versions(super::VersionJob),
+    /// Responds with a file, or with a directory as a tar archive, instead of a report.
+    Read {
+        origin: super::Origin,
+        name: String,
+        path: String,
     },
     /// Responds with the dump instead of a report.
     ReadDump {
@@ -71,10 +92,17 @@ pub struct BackupJob {
     pub host: String,
     /// Without commas.
     pub tags: Vec<String>,
-    /// Each with its identity at the last backup. With a dump, only the identities are checked.
+    /// Volumes and host paths, each with its identity at the last backup. With a dump alone, only the identities are checked.
     pub volumes: BTreeMap<String, Option<VolumeIdentity>>,
+    /// Paths in the snapshot that are left out.
+    pub exclude: Vec<String>,
     pub dump: Option<DumpCommand>,
+    /// The dump is saved with the files, and not alone.
+    pub adds_dump: bool,
     pub max_freeze_ms: u64,
+    /// Those that the volumes must have reached.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub counts: crate::transfer::BackupCounts,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,11 +117,21 @@ pub struct DumpCommand {
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobReport {
     pub restic_version: String,
+    pub versions: super::VersionReport,
     /// Oldest first. After a backup or a restore, its one snapshot.
     pub snapshots: Vec<StoredSnapshot>,
     pub frozen_ms: u64,
+    /// The results of `BackupAll`, in its order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<Result<JobReport, JobError>>,
+    /// Why a backup of `BackupAll` has a point of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub own_point: Option<String>,
     /// Of the volumes that were backed up or restored.
     pub identities: BTreeMap<String, VolumeIdentity>,
+    /// Of the volumes that were backed up.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub counts: crate::transfer::BackupCounts,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

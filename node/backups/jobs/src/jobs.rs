@@ -44,31 +44,35 @@ impl Jobs {
         let session = self.session(&job.repository);
         match job.operation {
             Operation::Version => report.restic_version = self.version().await?,
-            Operation::Backup(backup) => {
-                let session = session.await?;
-                // No service is frozen or dumped for a target that is down.
-                session.prepare().await?;
-                report = match &backup.dump {
-                    Some(dump) => self.back_up_dump(&session, &backup, dump).await?,
-                    None => self.back_up_volumes(&session, backup).await?,
-                };
-            }
+            Operation::Backup(backup) => report = self.back_up(vec![(job.repository.clone(), backup)]).await.remove(0)?,
+            Operation::BackupAll(all) => report.parts = self.back_up(all).await,
             Operation::Snapshots => report.snapshots = session.await?.snapshots().await?,
             Operation::Forget { ids, prune } => session.await?.forget(&ids, prune).await?,
             Operation::Check { subset } => session.await?.check(&subset).await?,
+            Operation::RepairData => session.await?.repair_data().await?,
+            Operation::RepairSnapshots => session.await?.repair_snapshots().await?,
+            Operation::Identify { names } => {
+                let table = self.engine.volumes.table().clone();
+                let identify = move |name: String| {
+                    let found = match name.starts_with('/') {
+                        true => Some(table.open_folder(&name).ok()??.identity()).filter(|found| found.filled),
+                        false => table.identity(&name).ok(),
+                    };
+                    Some((name, found?))
+                };
+                report.identities =
+                    crate::error::blocking(move || Ok(names.into_iter().filter_map(identify).collect())).await?;
+            }
             Operation::Restore {
                 snapshot,
                 force,
                 volumes,
                 stack,
             } => {
-                let session = session.await?;
-                let snapshot = find(session.snapshots().await?, &snapshot)?;
-                report = self
-                    .restore_volumes(&session, snapshot, volumes, stack, force)
-                    .await?;
+                report = Box::pin(self.restore_at_once(&job.repository, &snapshot, volumes, stack, force)).await?;
             }
-            Operation::ReadDump { .. } => {
+            Operation::Versions(step) => report = Box::pin(self.run_version_job(&job.repository, step)).await?,
+            Operation::ReadDump { .. } | Operation::Read { .. } => {
                 return Err(JobError::new(FailureKind::Other, "a dump is read as a stream"));
             }
         }

@@ -5,16 +5,14 @@ use crate::store::select;
 use crate::turns::Work;
 use crate::{Scheduler, now};
 use async_trait::async_trait;
-use futures_util::StreamExt;
 use shoal_api_backend::{Backups, BoxStream, Bytes, Error, Result};
-use shoal_api_types::backup::{
-    AddTarget, CheckBackups, RecoverRequest, Recovered, RestoreBackup, RunBackups, SnapshotSummary, Source,
+use shoal_api_types::backup::{KeptCopy, RemoveKept, RestoreData, 
+    AddTarget, CheckBackups, DataList, RecoverRequest, Recovered, RestoreBackup, RunBackups, Secret, SnapshotSummary, Source,
     SourceStatus, TargetSummary, UpdateTarget,
 };
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::records::{share_repository, to_restore};
+use shoal_node_core_backup::records::share_repository;
 use shoal_node_core_backup::{approval, retention, statuses};
-use shoal_node_core_cluster::keys::Key;
 use shoal_raft_objects::BackupSource;
 use std::sync::Arc;
 
@@ -36,8 +34,20 @@ impl Backups for Scheduler {
         self.remove(name, force).await
     }
 
+    async fn target_key(&self, name: &str) -> Result<Secret> {
+        Ok(self.target(name).await?.key)
+    }
+
     async fn set_paused(&self, target: Option<&str>, paused: bool) -> Result<Vec<String>> {
         self.pause(target, paused).await
+    }
+
+    async fn data(&self, name: &str, reads_targets: bool) -> Result<DataList> {
+        self.list_data(name, reads_targets).await
+    }
+
+    async fn suspend(&self, services: Vec<String>) -> Result<Messages> {
+        self.suspend_services(services.into_iter().collect()).await
     }
 
     async fn sources(&self) -> Result<Vec<SourceStatus>> {
@@ -55,7 +65,7 @@ impl Backups for Scheduler {
         let chosen = approval::waiting(&all, name);
         if chosen.is_empty() {
             // Repeating an approval is no error.
-            select(all, &[name.to_owned()])?;
+            return self.end_holds(select(all, &[name.to_owned()])?).await;
         }
         let approve =
             |all: &mut Vec<BackupSource>| approval::approve(all, &chosen, now()).map_err(Error::invalid);
@@ -76,37 +86,33 @@ impl Backups for Scheduler {
         self.restore_now(request).await
     }
 
+    async fn repair(&self, name: &str) -> Result<Messages> {
+        self.repair_now(name).await
+    }
+
+    async fn delete(&self, name: &str) -> Result<Messages> {
+        self.delete_now(name).await
+    }
+
     async fn check(&self, request: CheckBackups) -> Result<Messages> {
         self.check_now(request).await
     }
 
     async fn dump(&self, name: &str, snapshot: &str) -> Result<BoxStream<Result<Bytes>>> {
-        let mut meant = self.named(name).await?;
-        if snapshot.is_empty()
-            && meant
-                .iter()
-                .all(|source| source.subject.dump && source.target == meant[0].target)
-        {
-            meant = to_restore(meant);
-        }
-        let source = self.holder(meant, snapshot).await?;
-        let turn = self.turns.take(&source, Work::Read).await;
-        let (source, target) = self.reload(&source).await?;
-        let (all, node) = self.list(&target, &source).await.map_err(api_error)?;
-        let snapshot = retention::choose(&source, &target, &all, snapshot).map_err(Error::not_found)?;
-        if !snapshot.dump {
-            return Err(Error::invalid(format!(
-                "snapshot {:.8} has volumes, not a dump: restore it without -o",
-                snapshot.id
-            )));
-        }
-        let repository = self
-            .keys_for(&node, &target, Key::Backup(&source))
-            .map_err(api_error)?;
-        let output = self.jobs.dump_on(&node, repository, &snapshot.id).await;
-        Ok(Box::pin(output.map_err(api_error)?.inspect(move |_| {
-            let _held_until_the_end = &turn;
-        })))
+        let request = RestoreData { name: name.into(), version: snapshot.into(), ..RestoreData::default() };
+        self.read_version(request, true).await
+    }
+
+    async fn restore_data(&self, request: RestoreData) -> Result<Messages> {
+        self.restore_version(request).await
+    }
+
+    async fn content(&self, request: RestoreData) -> Result<BoxStream<Result<Bytes>>> {
+        self.read_version(request, false).await
+    }
+
+    async fn remove_kept(&self, request: RemoveKept) -> Result<Vec<KeptCopy>> {
+        self.remove_version(request).await
     }
 
     async fn recover(&self, request: RecoverRequest) -> Result<Recovered> {

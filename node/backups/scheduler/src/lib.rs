@@ -6,19 +6,24 @@
 //! api ─▶ targets, restore ──┴▶ turns: one job per repository ─▶ dispatch ─▶ node/backups/jobs, on the volumes' node
 //! ```
 //! `node/core/backup` has the rules, and `core/cluster/keys` says which node may get a job. Only results are stored: a job ends
-//! with its leader, and the next leader finds the source still due. Opened by `node/daemon`.
+//! with its leader, and the next leader finds the source still due or requested. Opened by `node/daemon`.
 
 mod api;
 mod backup;
 mod discover;
 mod dispatch;
+mod listing;
 mod maintain;
+mod manual;
 mod node_checks;
 mod progress;
 mod recover;
+mod repair;
 mod restore;
 mod schedule;
+mod series;
 mod store;
+mod suspend;
 mod targets;
 mod turns;
 
@@ -27,15 +32,18 @@ use shoal_node_backups_jobs::Jobs;
 use shoal_node_membership::Swarm;
 use std::sync::Arc;
 use std::time::SystemTime;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, RwLock};
 
 #[derive(Clone)]
 pub struct Scheduler {
     swarm: Swarm,
     jobs: Jobs,
     turns: turns::Turns,
+    restores: restore::Restores,
     /// Held while sources are added or removed, so that an outdated view undoes nothing.
     cataloging: Arc<Mutex<()>>,
+    /// Read-locked by each `shoal backup run`, so that its records are not taken for those of a former leader.
+    requests: Arc<RwLock<()>>,
     checks: Arc<Mutex<node_checks::Checks>>,
 }
 
@@ -45,7 +53,9 @@ impl Scheduler {
             swarm,
             jobs,
             turns: turns::Turns::default(),
+            restores: restore::Restores::default(),
             cataloging: Arc::default(),
+            requests: Arc::default(),
             checks: Arc::default(),
         }
     }

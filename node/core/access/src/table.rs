@@ -258,6 +258,8 @@ pub static RULES: &[Rule] = &[
     post("/swarm/unlock", "swarm", "unlock", Admin),
     post("/shoal/swarm/backup", "swarm", "backup", Admin)
         .doc("stale", "[streams a backup](../operate/backup-files.md#api) of the cluster"),
+    post("/shoal/swarm/managers", "swarm", "locate", Admin)
+        .doc("", "tries [new addresses of managers](../operate/recovery.md#changed-addresses), given as `IP:PORT` by node id"),
     post("/shoal/swarm/restore", "swarm", "restore", Admin)
         .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](../operate/backup-files.md#api)"),
 
@@ -321,6 +323,12 @@ pub static RULES: &[Rule] = &[
         .doc("", "sends a test message"),
     delete("/shoal/webhooks/{name}", "webhook", "remove", Admin).served(LeaderOrHost)
         .doc("", "removes a webhook"),
+    get("/shoal/data", "data", "list", Viewer).reply(ListIn("Sets")).served(LeaderOrHost).shows(&shapes::DATA)
+        .doc("name", "lists [data](../operate/data.md) with its protection and versions, but only the last snapshots"),
+    get("/shoal/data/versions", "data", "versions", Admin).served(LeaderOrHost)
+        .doc("name", "lists the same with all snapshots, which it reads from the targets"),
+    post("/shoal/data/suspend", "data", "suspend", Admin).served(Leader)
+        .doc("", "keeps the services in the body, an array of names, stopped until the client disconnects"),
     get("/shoal/backups", "backup", "list", Viewer).reply(List).served(LeaderOrHost).shows(&shapes::BACKUP)
         .doc("", "lists [what is backed up](../operate/backups.md), with the last good backup and any failure"),
     get("/shoal/backups/targets", "backup-target", "list", Admin).served(LeaderOrHost)
@@ -331,6 +339,8 @@ pub static RULES: &[Rule] = &[
         .doc("", "changes a target's address or credentials"),
     delete("/shoal/backups/targets/{name}", "backup-target", "remove", Admin).served(LeaderOrHost)
         .doc("force", "removes a target, but not its backups"),
+    post("/shoal/backups/targets/{name}/key", "backup-target", "read-key", Admin).served(LeaderOrHost)
+        .doc("", "returns a target's [recovery key](../operate/backup-history.md#a-lost-recovery-key)"),
     post("/shoal/backups/pause", "backup-target", "pause", Admin).served(LeaderOrHost)
         .doc("target", "stops all writes to one target, or to all"),
     post("/shoal/backups/resume", "backup-target", "resume", Admin).served(LeaderOrHost)
@@ -338,15 +348,25 @@ pub static RULES: &[Rule] = &[
     get("/shoal/backups/snapshots", "backup", "snapshots", Admin).served(LeaderOrHost)
         .doc("name", "lists a source's complete snapshots"),
     post("/shoal/backups/approve", "backup", "approve", Admin).served(LeaderOrHost)
-        .doc("name", "[approves](../operate/backups.md#containers-on-restricted-workers) the backups of a restricted worker's containers"),
+        .doc("name", "[approves](../operate/backups.md#containers-on-restricted-workers) the backups of a restricted worker's containers, a shorter retention, or data that has shrunk"),
     post("/shoal/backups/run", "backup", "run", Admin).served(LeaderOrHost)
         .doc("", "runs backups now, and streams their progress"),
     post("/shoal/backups/restore", "backup", "restore", Admin).served(LeaderOrHost)
         .doc("", "restores volumes from a snapshot, and streams the progress"),
+    post("/shoal/backups/repair", "backup", "repair", Admin).served(LeaderOrHost)
+        .doc("name", "[repairs](../operate/backup-history.md#checks-and-repair) damaged repositories, and streams the progress"),
+    post("/shoal/backups/delete", "backup", "delete", Admin).served(LeaderOrHost)
+        .doc("name", "deletes the snapshots of inactive sources, and streams the progress"),
     post("/shoal/backups/check", "backup", "check", Admin).served(LeaderOrHost)
         .doc("", "verifies repositories, and streams the progress"),
     get("/shoal/backups/dump", "backup", "read-dump", Admin).audited().served(LeaderOrHost)
         .doc("name snapshot", "returns the saved output of a dump command"),
+    post("/shoal/data/restore", "backup", "restore-version", Admin).served(LeaderOrHost)
+        .doc("", "[restores](../operate/restoring.md) a version of data, keeps what it replaces, and streams the progress"),
+    get("/shoal/data/content", "backup", "read-version", Admin).audited().served(LeaderOrHost)
+        .doc("name path version at", "returns a version's dump, one of its files, or a directory as a tar archive"),
+    post("/shoal/data/remove", "backup", "remove-version", Admin).served(LeaderOrHost)
+        .doc("", "deletes a kept version"),
     post("/shoal/backups/recover", "backup", "recover", Admin)
         .doc("", "restores a cluster's state, images and catalog from a target, on an empty host"),
     post("/shoal/backup-jobs", "backup", "run-job", Admin).for_nodes()

@@ -38,6 +38,7 @@ pub const RESTARTING: Code = Code("restarting", "Restarting", Warning);
 pub const DEAD: Code = Code("dead", "Dead", Warning);
 
 pub const PENDING: Code = Code("pending", "Pending", Warning);
+pub const RESTORE_UNFINISHED: Code = Code("restore-unfinished", "Restore unfinished", Error);
 pub const DATA_MISSING: Code = Code("data-missing", "Data missing", Error);
 pub const SLOW_START: Code = Code("slow-start", "Slow to start", Warning);
 pub const LOST: Code = Code("lost", "Lost", Warning);
@@ -63,6 +64,9 @@ pub const BACKUP_PAUSED: Code = Code("backup-paused", "Backups paused", Warning)
 pub const BACKUP_NOT_RESTORED: Code = Code("backup-not-restored", "Not restored", Warning);
 pub const BACKUP_CHECK_FAILED: Code = Code("backup-check-failed", "Backup check failed", Warning);
 pub const BACKUP_RETENTION_FAILED: Code = Code("backup-retention-failed", "Retention failed", Warning);
+pub const BACKUP_SHRUNK: Code = Code("backup-shrunk", "Data has shrunk", Warning);
+pub const BACKUP_KEEP_HELD: Code = Code("backup-keep-held", "Retention not approved", Warning);
+pub const DATA_UNPROTECTED: Code = Code("data-unprotected", "Data has no backup", Warning);
 pub const BACKUP_PARTIAL: Code = Code("backup-partial", "Backup partial", Warning);
 
 pub const NO_STANDBY: Code = Code("no-standby", "No standby", Warning);

@@ -12,7 +12,6 @@ use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport, 
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_drivers_archive as archive;
 use shoal_node_drivers_volumes::Mark;
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
 use std::os::fd::AsFd;
@@ -51,10 +50,10 @@ impl VolumeData for VolumeTable {
             let (table, name) = (self.clone(), name.to_owned());
             let (reader, feed) = pipe::reader(tar, CancellationToken::new());
             let work = pipe::thread(move || {
-                let staged = table.stage(&name, BTreeMap::new(), replace)?;
+                let staged = table.stage(&name, replace)?;
                 let labels =
                     archive::restore(open(&staged.path())?.as_fd(), reader).map_err(archive_error)?;
-                table.publish_synced(vec![(staged, labels)], replace)
+                table.publish_all(vec![(staged, labels)], replace)
             })?;
             tokio::join!(work, feed).0
         };
@@ -79,6 +78,7 @@ impl VolumeData for VolumeTable {
 
     async fn send(&self, transfer: Transfer, pass: Pass) -> Result<Tar> {
         match pass.base == Pass::MANIFEST {
+            _ if transfer.volume.starts_with('/') => self.send_folder(transfer, pass).await,
             true => self.send_manifest(transfer, pass).await,
             false => self.send_pass(transfer, pass).await,
         }
@@ -86,6 +86,7 @@ impl VolumeData for VolumeTable {
 
     async fn receive(&self, transfer: Transfer, pass: Pass, tar: Tar) -> Result<()> {
         match pass.base == Pass::MANIFEST {
+            _ if transfer.volume.starts_with('/') => self.receive_folder(transfer, pass, tar).await,
             true => self.receive_manifest(transfer, pass, tar).await,
             false => self.receive_pass(transfer, pass, tar).await,
         }

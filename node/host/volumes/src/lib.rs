@@ -11,6 +11,7 @@ mod containers;
 mod data;
 mod docker_paths;
 mod error;
+mod folder;
 mod host_paths;
 mod locks;
 mod mount_journal;
@@ -29,10 +30,12 @@ mod traces;
 mod transfer;
 mod unmount;
 mod version;
+mod versions;
 
 pub use api::Volumes;
 pub use containers::{Container, Containers, Events, Mounts};
 pub use docker_paths::bind_source;
+pub use folder::Folder;
 pub use locks::Hold;
 pub use mounted::Lease;
 pub use plugin::Foreign;
@@ -41,6 +44,7 @@ pub use shoal_node_drivers_volumes::Staged;
 pub use space::is_full;
 pub use standby::{CopySpec, Round, StandbyPoint, Standbys};
 pub use table::{ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
+pub use versions::{NewCopy, Restoring, Wanted};
 
 /// 64 hex digits: the name of an anonymous volume, or of a user that is no container.
 fn new_id() -> String {

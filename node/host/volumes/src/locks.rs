@@ -22,8 +22,14 @@ const SIGNAL_DELAY: Duration = Duration::from_secs(1);
 pub(super) struct Locks {
     /// Containers from the beginning of their start until their process has ended.
     pub launched: Mutex<BTreeSet<String>>,
-    /// The volumes that a restore is replacing.
+    /// The volumes and host paths that a restore is replacing.
     pub replacing: Mutex<Vec<String>>,
+    /// Held while `replacing` is read from the journals.
+    pub journals: Mutex<()>,
+    /// The restores that have a handle.
+    pub restoring: Mutex<BTreeSet<i64>>,
+    /// Held from a volume's retirement until its successor has the name, so that no survey misses it.
+    pub switching: Mutex<()>,
     /// A volume has arrived on this node, or has left it.
     pub changed: watch::Sender<()>,
     /// A delayed signal of `changed` is under way.
@@ -70,6 +76,16 @@ impl VolumeTable {
     }
 
     pub(super) fn check_unlocked(&self, mounts: &Mounts) -> Result<()> {
+        let replacing = self.locks.replacing.lock().clone();
+        if let Some(name) = replacing
+            .iter()
+            .find(|name| mounts.points.iter().any(|point| self.reaches(point, name)))
+        {
+            return Err(Error::conflict(format!(
+                "volume {name} is locked: it is being restored; if that was interrupted, repeat it, or give it up with \
+                 `shoal data restore {name} --cancel`"
+            )));
+        }
         for name in mounts.volumes() {
             let why = match self.mark(&name) {
                 Some(Mark::Incoming(_)) => "it is being copied from another node",
@@ -77,7 +93,6 @@ impl VolumeTable {
                     "a promoted standby copy or other data has replaced it; `shoal volume backup` can read it"
                 }
                 Some(Mark::Outgoing(_)) => "its data has moved to another node, or is moving",
-                _ if self.locks.replacing.lock().contains(&name) => "it is being restored",
                 _ => continue,
             };
             return Err(Error::conflict(format!("volume {name} is locked: {why}")));

@@ -93,7 +93,7 @@ impl VolumeRequest {
 
 impl VolumeTable {
     pub fn new(driver: Driver, foreign: Foreign, containers: impl Containers, events: impl Events) -> Self {
-        VolumeTable {
+        let table = VolumeTable {
             driver,
             foreign,
             users: Users::default(),
@@ -104,7 +104,11 @@ impl VolumeTable {
             locks: Arc::default(),
             sessions: Arc::default(),
             standby_turns: Arc::default(),
+        };
+        if let Err(error) = table.lock_restored() {
+            tracing::warn!(%error, "could not lock the data of unfinished restores");
         }
+        table
     }
 
     pub fn driver(&self) -> &Driver {

@@ -163,6 +163,10 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "two directories are exchanged",
             ),
             (
+                "node/host/volumes/src/versions/spot.rs",
+                "the entries of a mount point, which are synced together",
+            ),
+            (
                 "node/builds/buildkit/src/files/tree.rs",
                 "a client's file is moved to its name once it has come whole",
             ),

@@ -14,6 +14,7 @@ mod network_update;
 mod networks;
 mod node;
 mod project_files;
+mod saved_stack;
 mod secrets_and_configs;
 mod service;
 mod service_actions;

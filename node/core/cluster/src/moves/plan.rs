@@ -2,7 +2,7 @@
 
 use super::group::{Member, Site, cargo, wanted_task};
 use super::replica::Replica;
-use super::{home, includes_replica, pinned_node, target};
+use super::{folders, home, includes_replica, pinned_node, target};
 use crate::orchestrator::{is_dirty, rebalance, update};
 use crate::task::is_assigned;
 use crate::volumes::{binding, network_owner, records};
@@ -89,6 +89,14 @@ pub fn request_volume(
     let site = Site::of(state, source);
     let users = site.members.iter().filter(|member| member.uses(name, source));
     let first = users.min_by_key(|member| (!member.is_here, member.options().group.is_none()));
+    for member in &site.members {
+        if member.is_here
+            && !member.uses(name, source)
+            && member.host_paths(state, source).iter().any(|path| path == name)
+        {
+            folders::check_source(state, member, source)?;
+        }
+    }
     let group = first.map(|first| site.group(first)).unwrap_or_default();
     begin(
         state,
@@ -115,7 +123,6 @@ fn check_current(state: &State, name: &str, source: &Node) -> Result<(), String>
         records::get(state, name, &source.id).map(|copy| copy.state),
         other,
     ) {
-        _ if name.starts_with('/') => Err("a host path is not copied".into()),
         (None, _) if source.holds_volume(name, VolumeStorage::Local) => Ok(()),
         (None | Some(CopyState::Removed), _) => Err("the node has no such volume".into()),
         (Some(CopyState::External), _) => Err("it belongs to a plugin or mounts a device".into()),
@@ -154,8 +161,13 @@ pub(super) fn begin(
         if let Some(name) = named.filter(|_| group.is_empty()) {
             let is_reserved =
                 records::get(state, name, &source.id).is_some_and(|copy| copy.state == CopyState::Reserved);
+            let inside = folders::inside(state, name, source);
             let (source, target) = (name.to_owned(), name.to_owned());
             if is_reserved { &mut uncopied } else { &mut copied }.push(MovedVolume { source, target });
+            copied.extend(inside);
+        }
+        if !force || named.is_some_and(|name| name.starts_with('/')) {
+            folders::include(state, group, source, [&mut copied, &mut uncopied]);
         }
         [copied, uncopied]
     };
@@ -227,6 +239,7 @@ fn check_member(
     source: &Node,
     force: bool,
 ) -> Result<(), String> {
+    crate::volumes::restore_hold::check_free(&member.service)?;
     let is_busy = |m: &ReplicaMove| home(m).is_some() && m.phase != MovePhase::Starting;
     if moves
         .iter()
@@ -244,11 +257,9 @@ fn check_member(
     if rebalance::is_running(&member.service) {
         return Err("the service is being rebalanced".into());
     }
-    match member.host_path(state, source).filter(|_| !force) {
-        Some(path) => Err(format!(
-            "the bind mount of {path} is not copied: use --force to move without its data"
-        )),
-        None => Ok(()),
+    match force {
+        true => Ok(()),
+        false => folders::check_source(state, member, source),
     }
 }
 

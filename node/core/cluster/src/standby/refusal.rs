@@ -30,6 +30,7 @@ pub(super) fn check<'a>(state: &State, record: &'a Standby) -> Result<(&'a Stand
         .flat_map(|member| &member.data)
         .map(|name| name.at(state, &record.owner));
     for name in used.chain(record.volumes.iter().cloned()) {
+        crate::volumes::restore_hold::check_data(state, &name)?;
         let is_listed = record.volumes.contains(&name);
         let is_needed = match records::get(state, &name, &record.owner) {
             Some(own) if own.state == CopyState::Outdated => {

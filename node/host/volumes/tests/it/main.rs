@@ -108,7 +108,7 @@ impl Node {
     }
 
     fn stage(&self, name: &str, text: &str) -> shoal_node_volumes::Staged {
-        let staged = self.table.stage(name, BTreeMap::new(), true).unwrap();
+        let staged = self.table.stage(name, true).unwrap();
         std::fs::write(staged.path().join("file"), text).unwrap();
         staged
     }
