@@ -23,7 +23,7 @@ const TOPICS: [(&str, &str); 6] = [
     ),
     (
         "Networks and storage",
-        "network ports ingress volume backup plugin",
+        "network ports ingress volume data backup plugin",
     ),
     (
         "System",

@@ -5,6 +5,7 @@ mod build;
 mod cluster_list;
 mod container;
 mod context;
+mod data;
 mod doctor;
 pub mod flag_values;
 mod image;
@@ -51,6 +52,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(rootless::leaves());
         all.extend(network::leaves());
         all.extend(volume::leaves());
+        all.extend(data::leaves());
         all.extend(backup::leaves());
         all.extend(plugin::leaves());
         all.extend(system::leaves());
@@ -81,6 +83,7 @@ pub fn noun(name: &str) -> &'static str {
         "builder" => "Build images and delete the build cache",
         "network" => "Manage networks",
         "volume" => "Manage volumes",
+        "data" => "List and restore the versions of your data",
         "backup" => "Back up volumes and the cluster on a schedule, and restore them",
         "target" => "Manage the buckets and directories that hold backups",
         "machine" => "Run an engine in a virtual machine on this computer (experimental)",

@@ -2,7 +2,7 @@
 
 use clap::ArgMatches;
 
-const CLUSTER_NOUNS: &str = "backup config ingress node notify secret service stack trust user";
+const CLUSTER_NOUNS: &str = "backup config data ingress node notify secret service stack trust user";
 const READING_VERBS: &str = "audit df diff doctor events history info inspect logs ls port ports search stats status top version where whoami";
 const SHORT_ID_LENGTH: usize = 12;
 const TASK_ID_LENGTH: usize = 25;

@@ -14,12 +14,15 @@ pub fn confirm(question: &str) -> Result<bool> {
 
 /// For a command that already states the intent, so that a script is not asked.
 pub fn confirm_if_interactive(question: &str) -> Result<()> {
-    let is_interactive = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     ensure!(
-        !is_interactive || confirm(question)?,
+        !is_interactive() || confirm(question)?,
         "cancelled: nothing was changed"
     );
     Ok(())
+}
+
+pub fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
 }
 
 pub fn is_terminal() -> bool {

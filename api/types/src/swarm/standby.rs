@@ -4,6 +4,10 @@ use super::MoveStatus;
 use crate::Timestamp;
 use serde::{Deserialize, Serialize};
 
+/// A copy is stale after this many intervals plus the slack, which covers an election or a daemon's restart.
+const STALE_INTERVALS: i64 = 3;
+const STALE_SLACK: i64 = 60_000_000_000;
+
 /// The standby copy of one replica or group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -42,6 +46,18 @@ pub struct StandbyStatus {
     pub last_promotion: Option<PastPromotion>,
     /// Replaced volumes and copies, which may have writes that the live data lacks.
     pub kept: Vec<KeptVolume>,
+}
+
+impl StandbyStatus {
+    pub fn is_stale(&self) -> bool {
+        let age = self.point.as_ref().map(|point| point.age);
+        let limit = self
+            .interval
+            .saturating_mul(STALE_INTERVALS)
+            .saturating_add(STALE_SLACK);
+        let exceeds_max_loss = self.automatic && age > Some(self.max_loss);
+        self.state == StandbyState::Ready && (age > Some(limit) || exceeds_max_loss)
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

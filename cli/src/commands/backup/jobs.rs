@@ -14,18 +14,19 @@ use shoal_api_types::message::JsonMessage;
 use shoal_cli_platform::file::Access;
 
 const RUN_HELP: &str = "\
-Backs up services and containers that have the label shoal.backup=TARGET, and then the cluster's state. Each is
-frozen for a moment, and runs during the upload. The exit code is 1 if any backup fails. Interrupting this
-command does not stop the backups.
+Backs up the data that a default target or the label shoal.backup=TARGET covers, and then the
+cluster's state. Each service is frozen for a moment, and runs during the upload. The exit code is
+1 if any backup fails. Interrupting this command does not stop the backups.
 
 Examples:
   shoal backup run
   shoal backup run shop_db";
 
 const RESTORE_HELP: &str = "\
-Stop the service or container first. The snapshot is downloaded next to the volumes and then swapped in, so a
-failed download changes nothing. `shoal backup ls NAME` lists the snapshots. A dump is not loaded for you: write
-it to a file with -o, and load that with the database's client.
+--all restores everything after `shoal backup recover`. For anything else, `shoal data restore` is
+simpler: it stops and starts the services itself. With this command, stop them first. A failed
+download changes nothing. `shoal backup ls NAME` lists the snapshots. A dump is not loaded for you:
+write it to a file with -o.
 
 Examples:
   shoal backup restore --force shop_db
@@ -35,8 +36,8 @@ Examples:
   shoal backup restore --all";
 
 const CHECK_HELP: &str = "\
-Verifies the structure of each repository, and reads a sample of its data. The exit code is 1 if one is damaged or
-cannot be read.
+Verifies the structure of each repository, and reads a sample of its data. The exit code is 1 if
+one is damaged or cannot be read.
 
 Examples:
   shoal backup check
@@ -99,7 +100,7 @@ pub fn leaves() -> Vec<Leaf> {
                 .arg(
                     switch(
                         "force",
-                        "Replace volumes that have files; their contents are lost",
+                        "Replace volumes that have files; those are kept for up to 7 days",
                     )
                     .short('f'),
                 )
@@ -175,17 +176,26 @@ async fn restore(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(0)
 }
 
-/// Succeeds only after the summary, which is the one message without an id.
-async fn follow(s: &Session, verb: &str, request: impl serde::Serialize) -> Result<u8> {
+pub(super) async fn follow(s: &Session, verb: &str, request: impl serde::Serialize) -> Result<u8> {
     const LOST: &str = "the connection to the daemon or its leader ended, so the result is unknown: see `shoal backup ls`, or repeat the command";
-    let (path, body) = (format!("{BACKUPS}/{verb}"), Body::json(&request)?);
+    follow_job(s, &format!("{BACKUPS}/{verb}"), request, LOST).await
+}
+
+/// Succeeds only after the summary, which is the one message without an id. `lost` is the error for a stream that breaks off.
+pub async fn follow_job(
+    s: &Session,
+    path: &str,
+    request: impl serde::Serialize,
+    lost: &'static str,
+) -> Result<u8> {
+    let body = Body::json(&request)?;
     let mut messages = s
         .client
-        .lines::<JsonMessage>(Method::POST, &path, body, HeaderMap::new())
+        .lines::<JsonMessage>(Method::POST, path, body, HeaderMap::new())
         .await?;
     let mut is_complete = false;
     while let Some(message) = messages.next().await {
-        let message = message.context(LOST)?;
+        let message = message.context(lost)?;
         if let Some(error) = message.error_detail {
             bail!("{}", error.message);
         }
@@ -196,6 +206,6 @@ async fn follow(s: &Session, verb: &str, request: impl serde::Serialize) -> Resu
             None => println!("{}: {}", message.id, message.status),
         }
     }
-    ensure!(is_complete, LOST);
+    ensure!(is_complete, lost);
     Ok(0)
 }

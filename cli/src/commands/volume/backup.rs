@@ -67,7 +67,13 @@ pub fn restore() -> Leaf {
         args: |c| {
             name(c, "[NODE/]VOLUME")
                 .arg(one("input", "string", "Archive file (default: standard input)").short('i'))
-                .arg(switch("force", "Replace the contents of a volume that is not empty").short('f'))
+                .arg(
+                    switch(
+                        "force",
+                        "Replace a volume that has files; those are kept for up to 7 days",
+                    )
+                    .short('f'),
+                )
                 .arg(switch(
                     "use",
                     "Fail if services keep using another copy of the volume",

@@ -6,16 +6,21 @@ use crate::json::JsonExt;
 use crate::leaf::Session;
 use crate::parse::filtered;
 use anyhow::{Context, Result, ensure};
+use futures_util::StreamExt;
+use http::{HeaderMap, Method};
 use serde_json::Value as Json;
+use shoal_api_client::Body;
 use shoal_api_types::swarm::{ModeKind, Service, Task};
 use std::collections::BTreeSet;
+use std::future::ready;
 use std::time::{Duration, Instant};
 
 /// How long a task may take beyond its grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
 
-/// Scales the writers to 0, runs `work`, and scales them back, also after a failure or Ctrl-C. `node` is empty for the connected one.
+/// Runs `work` while the leader keeps the writers stopped. It starts them when this command ends, in whatever way. `node` is
+/// empty for the connected one.
 pub async fn stopped(
     s: &Session,
     node: &str,
@@ -23,9 +28,104 @@ pub async fn stopped(
     work: impl AsyncFn() -> Result<u8>,
 ) -> Result<u8> {
     let writers = writers(s, node, volume).await?;
+    if writers.is_empty() {
+        return interruptible(work()).await;
+    }
+    let names: Vec<&str> = writers
+        .iter()
+        .map(|(service, _)| service.spec.name.as_str())
+        .collect();
+    let (body, names) = (Body::json(&names)?, names.join(", "));
+    let work = once_stopped(s, &writers, volume, work);
+    let heartbeats = match s
+        .client
+        .lines::<Json>(Method::POST, "/shoal/data/suspend", body, HeaderMap::new())
+        .await
+    {
+        Err(error) if matches!(error.status(), Some(404 | 501)) => {
+            return scaled_down(s, &writers, work).await;
+        }
+        response => response.with_context(|| format!("could not stop {names}"))?,
+    };
+    eprintln!("stopping {names}");
+    // If the connection ends early, the volume's node fails the backup as soon as a writer starts.
+    let connection = tokio::spawn(heartbeats.take_while(|line| ready(line.is_ok())).count());
+    let mut result = interruptible(work).await;
+    connection.abort();
+    for (service, _) in &writers {
+        let name = &service.spec.name;
+        match await_release(s, service).await {
+            Ok(()) => eprintln!("starting {name} again"),
+            Err(error) => {
+                eprintln!(
+                    "could not confirm that {name} starts again: {}; see `shoal service explain {name}`",
+                    error_message(&error)
+                );
+                result = result.map(|_| 1);
+            }
+        }
+    }
+    result
+}
+
+async fn interruptible(work: impl Future<Output = Result<u8>>) -> Result<u8> {
+    tokio::select! {
+        biased;
+        status = interruption() => Err(Exit(status, "the backup was interrupted".into()).into()),
+        result = work => result,
+    }
+}
+
+async fn once_stopped(
+    s: &Session,
+    writers: &[(Service, u64)],
+    volume: &str,
+    work: impl AsyncFn() -> Result<u8>,
+) -> Result<u8> {
+    for (service, _) in writers {
+        await_stopped(s, service).await?;
+    }
+    // The managers may drop a task before its node has stopped the container.
+    let since = Instant::now();
+    loop {
+        let result = work().await;
+        let is_stopping = |(service, _): &(Service, u64)| {
+            since.elapsed() < stop_timeout(service)
+                && result
+                    .as_ref()
+                    .is_err_and(|error| is_refused_for(error, volume, service))
+        };
+        if !writers.iter().any(is_stopping) {
+            return result;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn await_release(s: &Session, service: &Service) -> Result<()> {
+    let (path, deadline) = (format!("/services/{}", service.id), Instant::now() + STOP_TIMEOUT);
+    while retry(async || Ok(s.client.get::<Service>(&path).await?))
+        .await?
+        .stopped
+    {
+        ensure!(Instant::now() < deadline, "it is still stopped");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// For managers before 0.5.0: scales the writers to 0, runs `work`, and scales them back, also after a failure or Ctrl-C.
+async fn scaled_down(
+    s: &Session,
+    writers: &[(Service, u64)],
+    work: impl Future<Output = Result<u8>>,
+) -> Result<u8> {
+    for (service, replicas) in writers {
+        check_slots(s, service, *replicas).await?;
+    }
     let mut begun = 0;
     let stop_and_work = async {
-        for (service, replicas) in &writers {
+        for (service, replicas) in writers {
             let name = &service.spec.name;
             eprintln!(
                 "stopping {name}; if this command is killed, run `shoal service scale {name}={replicas}`"
@@ -35,30 +135,9 @@ pub async fn stopped(
                 .await
                 .with_context(|| format!("could not stop {name}"))?;
         }
-        for (service, _) in &writers {
-            await_stopped(s, service).await?;
-        }
-        // The managers may drop a task before its node has stopped the container.
-        let since = Instant::now();
-        loop {
-            let result = work().await;
-            let is_stopping = |(service, _): &(Service, u64)| {
-                since.elapsed() < stop_timeout(service)
-                    && result
-                        .as_ref()
-                        .is_err_and(|error| is_refused_for(error, volume, service))
-            };
-            if !writers.iter().any(is_stopping) {
-                return result;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        work.await
     };
-    let mut result = tokio::select! {
-        biased;
-        status = interruption() => Err(Exit(status, "the backup was interrupted".into()).into()),
-        result = stop_and_work => result,
-    };
+    let mut result = interruptible(stop_and_work).await;
     for (service, replicas) in &writers[..begun] {
         let name = &service.spec.name;
         match scale(s, &service.id, 0, *replicas).await {
@@ -96,16 +175,16 @@ async fn writers(s: &Session, node: &str, volume: &str) -> Result<Vec<(Service, 
             .filter(|container| container["Labels"][SERVICE_LABEL] == service.id);
         let name = &service.spec.name;
         match service.spec.mode.kind() {
+            _ if service.stopped => {}
             ModeKind::Replicated { replicas: 0 } => {}
             ModeKind::Replicated { replicas } => {
                 if own.any(|container| is_current(container, &service, volume)) {
-                    check_slots(s, &service, replicas).await?;
                     writers.push((service, replicas));
                 }
             }
             _ => ensure!(
                 own.all(|container| container["State"] != "running"),
-                "{name} writes to volume {volume}, and a job or a global service cannot be scaled to 0: wait for it or remove it, or use --live"
+                "{name} writes to volume {volume}, and --stop does not stop a job or a global service: wait for it, stop it with `shoal service stop`, or use --live"
             ),
         }
     }

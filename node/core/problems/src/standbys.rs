@@ -5,15 +5,12 @@ use crate::codes::*;
 use shoal_api_types::durations::human;
 use shoal_api_types::labels::allows_partial;
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
-use shoal_api_types::swarm::{StandbyProblemKind as Kind, StandbyState, StandbyStatus};
+use shoal_api_types::swarm::{StandbyProblemKind as Kind, StandbyStatus};
 use shoal_node_core_cluster::standby::layout;
 use shoal_raft_objects::Time;
 use shoal_raft_store::State;
 
 const SECOND: i64 = 1_000_000_000;
-/// A copy is stale after this many intervals plus the slack, which covers an election or a daemon's restart.
-const STALE_INTERVALS: i64 = 3;
-const STALE_SLACK: i64 = 60 * SECOND;
 const FAILOVER_NOTICE_SECONDS: i64 = 3600;
 
 pub(crate) fn advice(state: &State) -> impl Iterator<Item = Problem> {
@@ -88,12 +85,7 @@ fn copy(status: &StandbyStatus) -> Option<Problem> {
         return None;
     }
     let (replica, age) = (&status.replica, status.point.as_ref().map(|point| point.age));
-    let limit = status
-        .interval
-        .saturating_mul(STALE_INTERVALS)
-        .saturating_add(STALE_SLACK);
-    let exceeds_max_loss = status.automatic && age > Some(status.max_loss);
-    let is_stale = status.state == StandbyState::Ready && (age > Some(limit) || exceeds_max_loss);
+    let is_stale = status.is_stale();
     let (code, cause) = match status.problem.as_ref().map(|problem| problem.kind) {
         None if is_stale => (STANDBY_STALE, "copying does not keep up with the interval"),
         None => return None,
@@ -188,9 +180,8 @@ fn kept(status: &StandbyStatus) -> Option<Problem> {
         .iter()
         .map(|kept| format!("{}/{}", kept.node, kept.name))
         .collect();
-    let first = names.first()?;
-    Some(Problem {
-        hint: format!("save what you need with shoal volume backup, then: shoal volume rm --force {first}"),
+    (!names.is_empty()).then(|| Problem {
+        hint: format!("shoal data ls {0}; save what you need with shoal data restore --as, then: shoal data rm {0} --version ID", status.replica),
         ..OLD_DATA_KEPT.because(format!(
             "the data from before a failover, restore or reset is kept in {}",
             names.join(", ")

@@ -93,15 +93,42 @@ static BACKUP_SOURCE: Shape = Fields(&[
     (
         "Subject",
         &Fields(&[(
-            "Kind Owner Members Stack NodeID Node Volumes Skipped Schedule Timezone Keep",
+            "Kind Owner Members Stack NodeID Node Volumes Folders Excluded Skipped Schedule Timezone Keep",
             &Text,
         )]),
     ),
-    ("Last", &Fields(&[("Snapshot Time", &Text)])),
+    (
+        "Last Shrunk",
+        &Fields(&[
+            ("Snapshot Time", &Text),
+            ("Counts", &Map(&Fields(&[("CreatedAt", &Text)]))),
+        ]),
+    ),
+    (
+        "Held",
+        &Fields(&[
+            ("ReplacedAt", &Text),
+            ("Policy", &Fields(&[("Schedule Timezone Keep", &Text)])),
+        ]),
+    ),
     ("Identities", &Map(&Text)),
     (
         "Failure RetentionFailure CheckFailure",
         &Fields(&[("Kind Since Time", &Text)]),
+    ),
+]);
+
+pub(crate) static DATA: Shape = Fields(&[
+    ("Warnings", &Text),
+    (
+        "Sets",
+        &Fields(&[
+            ("Name Stack Members Node Contents Protection Targets Notes", &Text),
+            (
+                "Versions",
+                &Fields(&[("ID Kind Time Location Contents Run", &Text)]),
+            ),
+        ]),
     ),
 ]);
 

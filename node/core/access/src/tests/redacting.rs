@@ -27,6 +27,7 @@ const RESPONSES: &[(&str, &str, &str)] = &[
     ("/services /services/{id}", "swarm/service.rs", "Service"),
     ("/services/{id}/explain", "swarm/explanation.rs", "ServiceExplanation"),
     ("/shoal/backups", "backup/source.rs", "SourceStatus"),
+    ("/shoal/data", "backup/list.rs", "DataList"),
     ("/shoal/ingress", "ingress.rs", "IngressStatus"),
     ("/shoal/ingress/ca", "ingress.rs", "InternalRoot"),
     ("/shoal/standbys", "swarm/standby.rs", "StandbyStatus"),

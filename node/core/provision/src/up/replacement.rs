@@ -3,8 +3,8 @@
 use super::report::Report;
 use super::survey::{Server, Survey, addresses_of};
 use crate::destination::{Destination, SSH_LABEL};
-use shoal_api_types::labels::{Affinity, BACKUP, PROMOTE, STANDBY, ServiceOptions};
-use shoal_api_types::swarm::{CopyState, ModeKind, Node, NodeSpec, Service, Task, VolumeRecord};
+use shoal_api_types::labels::{Affinity, PROMOTE, ServiceOptions};
+use shoal_api_types::swarm::{CopyState, Node, NodeSpec, Service, Task, VolumeRecord};
 
 /// The label in which a former node keeps its role after its demotion, so that an interrupted command can continue.
 const ROLE_LABEL: &str = "shoal-replaced";
@@ -166,18 +166,10 @@ pub fn loss(former: &Node, successor: &str, inventory: &Inventory) -> Loss {
         .filter(|record| record.node_id == former.id)
     {
         let (volume, user) = (&record.name, &record.last_user);
-        let restore = match service_of(user) {
-            Some(spec) if spec.labels.contains_key(STANDBY) => format!("shoal service promote {user}"),
-            Some(spec) if spec.labels.contains_key(BACKUP) && !volume.starts_with('/') => format!(
-                "shoal backup restore {}",
-                if spec.mode.kind() == (ModeKind::Replicated { replicas: 1 }) {
-                    &spec.name
-                } else {
-                    user
-                }
-            ),
-            _ if volume.starts_with('/') => format!("shoal volume use {successor}/{volume}"),
-            _ => format!("shoal volume restore --use -i FILE {successor}/{volume}"),
+        let user = if user.is_empty() { volume } else { user };
+        let restore = match volume.starts_with('/') {
+            true => format!("shoal volume use {successor}/{volume}"),
+            false => format!("shoal volume restore --use -i FILE {successor}/{volume}"),
         };
         let first = if volume.starts_with('/') {
             "copy its files back and "
@@ -186,7 +178,7 @@ pub fn loss(former: &Node, successor: &str, inventory: &Inventory) -> Loss {
         };
         match record.state {
             CopyState::Current => loss.warnings.push(format!(
-                "its former node had the volume {volume}, whose record is kept\n    fix: {first}run `{restore}`; or give the data up with `shoal volume release {}/{volume}`",
+                "its former node had the volume {volume}, whose record is kept\n    fix: if `shoal data ls {user}` lists a copy, run `shoal data restore {user}`; or {first}run `{restore}`; or give the data up with `shoal volume release {}/{volume}`",
                 former.id
             )),
             CopyState::Found => loss.warnings.push(format!("its former node had the volume {volume}, which no service has used")),

@@ -84,7 +84,7 @@ fn a_host_that_boots_without_its_disks_starts_nothing_empty() {
     // A look at the volume creates an empty one, which the next survey finds.
     assert_eq!(ok(host, &format!("run --rm -v app_data:/d {IMAGE} ls /d")), "");
     shoal(host, "volume where app_data", 0, &[]);
-    let restore = "backup restore store/app_db.1";
+    let restore = "data restore store/app_db.1";
     shoal(host, "status", 1, &[restore]);
     shoal(host, restore, 0, &[]);
     await_starts(&volumes.join("app_data/_data"), 2);

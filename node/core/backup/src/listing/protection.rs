@@ -1,0 +1,93 @@
+//! Sums up a set's backups and its standby copy in one word.
+
+use shoal_api_types::backup::{DataProtection, DataStatus, SourceStatus};
+use shoal_api_types::event::STACK;
+use shoal_api_types::labels::is_disposable;
+use shoal_api_types::mount::MountType;
+use shoal_api_types::swarm::{ModeKind, StandbyStatus};
+use shoal_raft_store::State;
+
+/// Also returns the reasons. `omitted` is the data that none of the backups saves.
+pub(super) fn judge(
+    is_disposable: bool,
+    omitted: &[String],
+    backups: &[&SourceStatus],
+    standby: Option<&StandbyStatus>,
+) -> (DataProtection, Vec<String>) {
+    let mut notes: Vec<String> = backups.iter().copied().filter_map(backup_fault).collect();
+    notes.extend(standby.and_then(standby_fault));
+    let is_stale = !notes.is_empty();
+    let (is_pending, omitted) = match standby {
+        _ if !backups.is_empty() => (backups.iter().any(|status| status.source.last.is_none()), omitted),
+        Some(standby) => {
+            notes.push("it has no backups, and a standby copy does not undo a deletion".into());
+            (standby.point.is_none(), &standby.uncovered[..])
+        }
+        None if is_disposable => return (DataProtection::Disposable, notes),
+        None => return (DataProtection::Unprotected, notes),
+    };
+    notes.extend(omitted.iter().map(|item| format!("not backed up: {item}")));
+    let states = [
+        (is_stale, DataProtection::Stale),
+        (is_pending, DataProtection::Pending),
+        (!omitted.is_empty(), DataProtection::Partial),
+    ];
+    let found = states.into_iter().find(|(holds, _)| *holds);
+    (found.map_or(DataProtection::Protected, |(_, state)| state), notes)
+}
+
+fn backup_fault(status: &SourceStatus) -> Option<String> {
+    let source = &status.source;
+    let faults = [
+        (source.awaits_restore, "were not restored yet"),
+        (source.awaits_approval(), "need approval"),
+        (status.paused.is_some(), "are paused"),
+        (source.failure.is_some(), "are failing"),
+        (source.check_failure.is_some(), "have failed a check"),
+        (status.overdue, "are overdue"),
+    ];
+    let (_, fault) = faults.into_iter().find(|(holds, _)| *holds)?;
+    Some(format!(
+        "its backups to {} {fault}: see `shoal status`",
+        source.target
+    ))
+}
+
+fn standby_fault(status: &StandbyStatus) -> Option<String> {
+    let problem = status.problem.as_ref().map(|problem| problem.kind.name());
+    let fault = problem.or(status.is_stale().then_some("too old"))?;
+    Some(format!(
+        "its standby copy has a problem ({fault}): see `shoal status`"
+    ))
+}
+
+/// Their volumes have no records, and so no sets.
+pub(super) fn of_global_services(state: &State) -> impl Iterator<Item = DataStatus> {
+    let specs = state.services().iter().map(|service| &service.spec);
+    specs
+        .filter(|spec| spec.mode.kind() == ModeKind::Global)
+        .filter_map(|spec| {
+            let mounts = spec.task_template.mounts();
+            let volumes = mounts.filter(|mount| {
+                mount.kind == MountType::Volume && !mount.read_only && !mount.source.is_empty()
+            });
+            let contents: Vec<String> = volumes.map(|mount| mount.source.clone()).collect();
+            let (protection, notes) = match is_disposable(&spec.labels) {
+                true => (DataProtection::Disposable, Vec::new()),
+                false => (
+                    DataProtection::Unprotected,
+                    vec!["no target backs up a global service: use `shoal volume backup`".to_owned()],
+                ),
+            };
+            (!contents.is_empty()).then(|| DataStatus {
+                name: spec.name.clone(),
+                stack: spec.labels.get(STACK).cloned().unwrap_or_default(),
+                is_service: true,
+                members: vec![spec.name.clone()],
+                contents,
+                protection,
+                notes,
+                ..DataStatus::default()
+            })
+        })
+}
