@@ -227,6 +227,7 @@ describe("screens", () => {
         for (const address of [
           ...["", "stacks", "stacks/shop", "containers", `containers/${id}`, `containers/${id}/terminal`],
           ...["nodes", "nodes/node2", "logs", "logs?stack=shop", "resources/volumes", "activity"],
+          ...["data", "data/shop"],
           ...[`inspect/container/${id}`, `files?container=${id}`, "logs?stack=shop&wrap=1"],
           ...["services/batch_trainer", "services/batch_mailer"],
         ]) {

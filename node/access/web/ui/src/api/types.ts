@@ -142,13 +142,47 @@ export interface BackupStatus {
     Name: string;
     Target: string;
     Active: boolean;
-    Subject: { Skipped: string[] };
+    Subject: { Kind: string; Skipped: string[] };
     Last: Maybe<{ Time: string }>;
   };
   Paused: Maybe<string>;
 }
 
+export interface DataList {
+  Sets: DataSet[];
+  Warnings: string[];
+}
+
+export interface DataSet {
+  Name: string;
+  Stack: string;
+  Node: string;
+  Contents: string[];
+  Protection: string;
+  Targets: string[];
+  Notes: string[];
+  Versions: DataVersion[];
+}
+
+export interface DataVersion {
+  ID: string;
+  Kind: "live" | "standby" | "snapshot" | "kept";
+  Time: string | null;
+  Location: string;
+  Bytes: number | null;
+  Contents: string[];
+}
+
+export interface Promotion {
+  Standby: StandbyStatus;
+  Lossless: boolean;
+  Warnings: string[];
+}
+
 export interface StandbyStatus {
+  Owner: string;
+  Epoch: number;
+  Companions: string[];
   Replica: string;
   Standby: string;
   State: string;

@@ -2,10 +2,11 @@
 import type { BackupStatus, StandbyStatus } from "../api/types";
 import { capitalize } from "../model/format";
 import { type Health, healthOf, troubleFirst } from "../model/health";
+import { to } from "../model/routes";
 import { inSwarm, quorumLost, settled } from "../state/cluster";
 import { problems } from "../state/problems";
 import { useQuery } from "../state/query";
-import { Ago, Status, Text, usePaged } from "./basics";
+import { Ago, Link, Status, Text, usePaged } from "./basics";
 import { Card } from "./layout";
 
 const POLL_MS = 15_000;
@@ -19,6 +20,7 @@ function ofBackup({ Source: { Name, Target, Last, Subject }, Paused }: BackupSta
   const own: Health = Last ? { tone: "ok", label: "Backed up" } : { tone: "busy", label: "Pending" };
   return {
     name: Name,
+    hasVersions: Subject.Kind !== "cluster",
     place: `Backup to ${Target}`,
     omitted: Subject.Skipped,
     time: Last?.Time,
@@ -30,6 +32,7 @@ function ofStandby({ Replica, Standby, State, Point, Automatic, Uncovered }: Sta
   const own: Health = { tone: State === "ready" ? "ok" : "busy", label: capitalize(State) };
   return {
     name: Replica,
+    hasVersions: true,
     place: `Standby on ${Standby || "no node"}, ${Automatic ? "automatic" : "manual"} failover`,
     omitted: Uncovered,
     time: Point?.TakenAt,
@@ -44,9 +47,9 @@ export function Copies({ backups = [], standbys = [] }: { backups?: BackupStatus
   return (
     <Card title="Backups and standbys">
       <ul class="rows">
-        {shown.map(({ name, place, omitted, time, health }) => (
+        {shown.map(({ name, hasVersions, place, omitted, time, health }) => (
           <li key={name + place} class="data-copy">
-            <Text class="strong">{name}</Text>
+            <span class="strong">{hasVersions ? <Link href={to.data(name)}>{name}</Link> : <Text>{name}</Text>}</span>
             <Status health={health} />
             <Text class="muted">{omitted.length > 0 ? `${place}; omits ${omitted.join(", ")}` : place}</Text>
             {time ? <Ago time={Date.parse(time)} /> : <span class="muted">none yet</span>}

@@ -11,6 +11,7 @@ export const SECTIONS: { title: string; path: string; icon: IconName; key: strin
   { title: "Stacks", path: "stacks", icon: "stack", key: "s" },
   { title: "Containers", path: "containers", icon: "container", key: "c" },
   { title: "Nodes", path: "nodes", icon: "node", key: "n" },
+  { title: "Data", path: "data", icon: "folder", key: "d" },
   { title: "Logs", path: "logs", icon: "logs", key: "l" },
   { title: "Resources", path: "resources", icon: "resources", key: "r" },
   { title: "Activity", path: "activity", icon: "activity", key: "a" },

@@ -3,6 +3,7 @@ import { NotFound } from "../components/layout";
 import { Activity } from "../screens/Activity";
 import { ContainerScreen } from "../screens/Container";
 import { Containers } from "../screens/Containers";
+import { Data, Versions } from "../screens/Data";
 import { Files } from "../screens/Files";
 import { Inspect } from "../screens/Inspect";
 import { Logs } from "../screens/Logs";
@@ -24,6 +25,8 @@ export function Screen({ path: [section = "", name, view] }: { path: string[] })
       return name ? <ContainerScreen id={name} terminal={view === "terminal"} /> : <Containers />;
     case "nodes":
       return name ? <NodeScreen name={name} /> : <Nodes />;
+    case "data":
+      return name ? <Versions name={name} /> : <Data />;
     case "logs":
       return <Logs />;
     case "resources":

@@ -12,7 +12,7 @@ const LEAST_ROLE = {
   exec: "operator",
   /** Change and remove a stack's objects. */
   deploy: "deployer",
-  /** Nodes, unused resources, files, recreating a container, and the audit log. */
+  /** Nodes, unused resources, files, backups and restores, recreating a container, and the audit log. */
   administer: "admin",
 } as const;
 

@@ -36,6 +36,7 @@ export const to = {
   container: (id: string) => href(["containers", id.slice(0, 12)]),
   terminal: (id: string) => href(["containers", id.slice(0, 12), "terminal"]),
   node: (name: string) => href(["nodes", name]),
+  data: (name: string) => href(["data", name]),
   logs: (query: { stack?: string; service?: string; container?: string; task?: string }) => href(["logs"], query),
   inspect: (kind: "service" | "container" | "node", name: string) => href(["inspect", kind, name]),
   files: (query: { container?: string; volume?: string; node?: string }) => href(["files"], query),

@@ -20,6 +20,8 @@ export interface Query<T> {
 
 export interface QueryOptions<T> {
   everyMs?: number;
+  /** Sent with POST, for a preview that changes nothing. */
+  body?: unknown;
   /** Selects the events that change the response. */
   on?(event: EngineEvent): boolean;
   parse?(response: Response): Promise<T>;
@@ -37,7 +39,7 @@ export function useQuery<T>(path: string | undefined | false, options: QueryOpti
     let [active, running, wanted, failed] = [true, false, false, false];
     const read = async () => {
       try {
-        const response = await request("GET", path);
+        const response = await request(latest.current.body ? "POST" : "GET", path, latest.current.body);
         const data: T = await (latest.current.parse?.(response) ?? response.json());
         failed = false;
         if (active) setResult({ path, data, missing: missingNodes(response), readAt: serverTime() });
