@@ -140,6 +140,8 @@ pub struct NodeReport {
     pub out_of_memory: Vec<String>,
     pub unhealthy: Vec<String>,
     pub proxy: ProxyFindings,
+    /// The data of its plain containers, apart from what is disposable.
+    pub data: Vec<crate::backup::Subject>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

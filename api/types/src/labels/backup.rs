@@ -2,7 +2,8 @@
 
 use super::read::{Labels, duration, get, invalid, needs};
 use super::{
-    ALLOW_PARTIAL, BACKUP, BACKUP_DUMP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, MAX_FREEZE, STANDBY,
+    ALLOW_PARTIAL, BACKUP, BACKUP_DUMP, BACKUP_EXCLUDE, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_SCOPE,
+    BACKUP_TIMEZONE, DATA, MAX_FREEZE, STANDBY,
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -11,20 +12,25 @@ use std::time::Duration;
 
 pub const BACKUP_SCHEDULE_DEFAULT: &str = "0 3 * * *";
 pub const MAX_FREEZE_DEFAULT: Duration = Duration::from_secs(2);
+/// Stands for a label with the default's value, which unlike the default never gives way. Records and jobs have only a duration.
+pub const MAX_FREEZE_FIXED: Duration = Duration::from_millis(2001);
 const MAX_FREEZE_MIN: Duration = Duration::from_millis(1);
 pub const MAX_FREEZE_MAX: Duration = Duration::from_secs(10 * 60);
 const DUMP_BYTES_MAX: usize = 4096;
 const TARGET_NAME_MAX: usize = 64;
+const TARGETS_MAX: usize = 8;
+const EXCLUDED_MAX: usize = 100;
 const KEEP_MAX: u32 = 100_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BackupOptions<'a> {
+    /// See [`backup_targets`].
     pub target: &'a str,
     /// A cron expression, or `off`. `core/schedule` validates it and the time zone.
     pub schedule: &'a str,
     pub timezone: &'a str,
     pub keep: Retention,
-    /// A shell command whose output is saved instead of the volumes.
+    /// A shell command whose output is saved.
     pub dump: Option<&'a str>,
     pub max_freeze: Duration,
 }
@@ -33,8 +39,26 @@ impl<'a> BackupOptions<'a> {
     /// `None` without the label `shoal.backup`. A wrong value is an error, since a default could delete backups that
     /// the user meant to keep.
     pub fn of(labels: &'a Labels) -> Result<Option<Self>, String> {
+        if get(labels, BACKUP_EXCLUDE).is_some_and(|all| all.split(',').count() > EXCLUDED_MAX) {
+            return Err(format!(
+                "invalid label {BACKUP_EXCLUDE}: it should have at most {EXCLUDED_MAX} paths"
+            ));
+        }
+        if let Some(all) = get(labels, BACKUP_EXCLUDE).filter(|all| all.contains('*')) {
+            return Err(invalid(
+                BACKUP_EXCLUDE,
+                all,
+                "it should name files or directories, not patterns",
+            ));
+        }
         let Some(target) = get(labels, BACKUP) else {
-            let options = [BACKUP_SCHEDULE, BACKUP_TIMEZONE, BACKUP_KEEP, BACKUP_DUMP];
+            let options = [
+                BACKUP_SCHEDULE,
+                BACKUP_TIMEZONE,
+                BACKUP_KEEP,
+                BACKUP_DUMP,
+                BACKUP_SCOPE,
+            ];
             needs(labels, &options, BACKUP)?;
             if !labels.contains_key(STANDBY) {
                 needs(labels, &[MAX_FREEZE], format_args!("{BACKUP} or {STANDBY}"))?;
@@ -42,9 +66,12 @@ impl<'a> BackupOptions<'a> {
             return Ok(None);
         };
         // These two values are not quoted: a misplaced URL or a command may hold a password.
-        check_target_name(target).map_err(|why| {
-            format!("invalid label {BACKUP}: it should name a target of `shoal backup target ls` ({why})")
-        })?;
+        backup_targets(target)
+            .into_iter()
+            .try_for_each(check_target_name)
+            .map_err(|why| {
+                format!("invalid label {BACKUP}: it should name a target of `shoal backup target ls` ({why})")
+            })?;
         let dump = get(labels, BACKUP_DUMP);
         if dump
             .is_some_and(|dump| dump.trim().is_empty() || dump.len() > DUMP_BYTES_MAX || dump.contains('\0'))
@@ -69,7 +96,49 @@ impl<'a> BackupOptions<'a> {
 
 /// The longest freeze for a consistent point.
 pub fn max_freeze(labels: &Labels) -> Result<Duration, String> {
-    Ok(duration(labels, MAX_FREEZE, MAX_FREEZE_MIN..=MAX_FREEZE_MAX)?.unwrap_or(MAX_FREEZE_DEFAULT))
+    Ok(
+        match duration(labels, MAX_FREEZE, MAX_FREEZE_MIN..=MAX_FREEZE_MAX)? {
+            Some(set) if set == MAX_FREEZE_DEFAULT => MAX_FREEZE_FIXED,
+            set => set.unwrap_or(MAX_FREEZE_DEFAULT),
+        },
+    )
+}
+
+/// The limit that a result of [`max_freeze`] stands for.
+pub fn freeze_limit(max_freeze: Duration) -> Duration {
+    match max_freeze == MAX_FREEZE_FIXED {
+        true => MAX_FREEZE_DEFAULT,
+        false => max_freeze,
+    }
+}
+
+/// The names in a value of `shoal.backup`, each once. With too many, the last one is invalid.
+pub fn backup_targets(value: &str) -> Vec<&str> {
+    let mut all = Vec::new();
+    for name in value.splitn(TARGETS_MAX, ',').map(str::trim) {
+        if !all.contains(&name) {
+            all.push(name);
+        }
+    }
+    all
+}
+
+/// Paths in the container that are not backed up.
+pub fn excluded_paths(labels: &Labels) -> impl Iterator<Item = &str> {
+    let all = get(labels, BACKUP_EXCLUDE)
+        .unwrap_or_default()
+        .split(',')
+        .map(str::trim);
+    all.filter(|path| path.starts_with('/') && path.split('/').all(|part| part != ".."))
+        .take(EXCLUDED_MAX)
+}
+
+pub fn saves_all(labels: &Labels) -> bool {
+    get(labels, BACKUP_SCOPE) == Some("all")
+}
+
+pub fn is_disposable(labels: &Labels) -> bool {
+    get(labels, DATA) == Some("disposable")
 }
 
 pub fn allows_partial(labels: &Labels) -> bool {

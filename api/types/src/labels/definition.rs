@@ -65,6 +65,10 @@ impl Label {
 
     /// `None` if every build may store `value`.
     pub fn level(&self, value: &str) -> Option<Level> {
+        // 0.4.0 would take a list of targets for one name, and back up nothing.
+        if self.key == super::BACKUP && value.contains(',') {
+            return Some(Level::Nodes(8));
+        }
         let mut levels = self.levels.iter();
         let (_, level) = levels.find(|(only, _)| only.is_none_or(|only| only == value))?;
         Some(*level)

@@ -23,6 +23,9 @@ pub const BACKUP_SCHEDULE: &str = "shoal.backup.schedule";
 pub const BACKUP_TIMEZONE: &str = "shoal.backup.timezone";
 pub const BACKUP_KEEP: &str = "shoal.backup.keep";
 pub const BACKUP_DUMP: &str = "shoal.backup.dump";
+pub const BACKUP_SCOPE: &str = "shoal.backup.scope";
+pub const BACKUP_EXCLUDE: &str = "shoal.backup.exclude";
+pub const DATA: &str = "shoal.data";
 pub const MAX_FREEZE: &str = "shoal.volumes.max-freeze";
 /// Service or plain container: `true` accepts that its backups and standby copies leave out some writable mounts.
 pub const ALLOW_PARTIAL: &str = "shoal.volumes.allow-partial";

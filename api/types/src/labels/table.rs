@@ -36,6 +36,7 @@ const MANAGERS_3: Levels = &[(None, Managers(3))];
 const MANAGERS_5: Levels = &[(None, Managers(5))];
 const NODES_5: Levels = &[(None, Nodes(5))];
 const NODES_7: Levels = &[(None, Nodes(7))];
+const NODES_8: Levels = &[(None, Nodes(8))];
 
 /// A deployer may set a label that affects only its own service. If the value names another object, `core/access` must check that.
 #[rustfmt::skip]
@@ -65,7 +66,7 @@ pub const ALL: &[Label] = &[
     row(SHARED_PATHS, SERVICE, Paths, Deployer, MANAGERS_5,
         "host paths that show the same files on all nodes"),
     row(BACKUP, SERVICE_OR_CONTAINER, Name, Deployer, NODES_7,
-        "[backs up its volumes](../operate/backups.md) to this target"),
+        "[backs up its data](../operate/backups.md) to this target, or to several with commas between them"),
     row(BACKUP_SCHEDULE, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
         "[the times of its backups](../operate/backups.md#schedule-and-retention), or `off`; default `0 3 * * *`"),
     row(BACKUP_TIMEZONE, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
@@ -74,6 +75,12 @@ pub const ALL: &[Label] = &[
         "[the backups to keep](../operate/backups.md#schedule-and-retention): a number, `all` or rules; default `last=7,daily=7,weekly=4,monthly=6`"),
     row(BACKUP_DUMP, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
         "[a shell command](../operate/backups.md#dumps) whose output is saved instead of the volumes"),
+    row(BACKUP_SCOPE, SERVICE_OR_CONTAINER, OneOf(&["all", "default"]), Deployer, NODES_8,
+        "`all` [saves all volumes and host folders](../operate/backups.md#dumps), also beside a dump and in a series that has left some out"),
+    row(BACKUP_EXCLUDE, SERVICE_OR_CONTAINER, Paths, Deployer, NODES_8,
+        "[paths in the container that are not backed up](../operate/backups.md#leaving-data-out)"),
+    row(DATA, SERVICE_OR_CONTAINER, OneOf(&["disposable", "persistent"]), Deployer, ANY_BUILD,
+        "[whether its data needs backups](../operate/backups.md#leaving-data-out); default `persistent`"),
     row(MAX_FREEZE, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
         "[the longest freeze](../operate/consistent-points.md) for a backup or a standby copy: up to `10m`; default `2s`"),
     row(ALLOW_PARTIAL, SERVICE_OR_CONTAINER, SWITCH, Deployer, NODES_7,

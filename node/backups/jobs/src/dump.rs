@@ -7,17 +7,18 @@ use crate::Jobs;
 use crate::error::{Result, blocking, failed, no_point};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use shoal_api_backend::{BoxStream, Bytes, Class, Execs};
-use shoal_api_types::backup::{BackupJob, DumpCommand, FailureKind, JobError, JobReport};
+use shoal_api_types::backup::{BackupJob, DumpCommand, FailureKind, JobError, JobReport, dump_entry};
 use shoal_api_types::exec::{ExecCreateRequest, ExecStartRequest};
 use shoal_api_types::transfer::VolumeIdentity;
 use shoal_node_drivers_restic::{Description, Session};
 use shoal_node_points as points;
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::fs::File;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
-const FILE: &str = "dump";
 /// The command is in the environment, which events do not show. Without `pipefail`, `pg_dump | gzip` would never fail.
 const SCRIPT: &str = r#"if (set -o pipefail) 2>/dev/null; then set sh -o pipefail; elif command -v bash >/dev/null; then set bash -o pipefail; else set sh; fi; "$@" -c 'eval "$SHOAL_DUMP"' && printf %s "$SHOAL_DUMP_END""#;
 const MARKER: &str = "shoal-dump-end-7c1f0b94e35a4d268f60";
@@ -25,6 +26,12 @@ const MARKER: &str = "shoal-dump-end-7c1f0b94e35a4d268f60";
 const SILENCE_MAX: Duration = Duration::from_secs(30 * 60);
 const FRAME_BYTES_MAX: usize = 16 << 20;
 const STDERR_BYTES_MAX: usize = 600;
+
+/// A complete dump on the volumes' file system, which is deleted when this is dropped.
+pub(crate) struct SpooledDump {
+    pub path: PathBuf,
+    _directory: Box<dyn Send + Sync>,
+}
 
 impl Jobs {
     pub(crate) async fn back_up_dump(
@@ -34,6 +41,58 @@ impl Jobs {
         dump: &DumpCommand,
     ) -> Result<JobReport> {
         let identities = self.continued_identities(job).await?;
+        let description = Description {
+            host: job.host.clone(),
+            tags: job.tags.clone(),
+            dump: true,
+            ..Description::default()
+        };
+        let pieces = self.start_dump(dump).await?;
+        let snapshot = session
+            .back_up_stream(dump_entry(&[]), pieces, description)
+            .await?;
+        Ok(JobReport {
+            snapshots: vec![snapshot],
+            identities,
+            ..Default::default()
+        })
+    }
+
+    /// restic cannot read both a stream and files into one snapshot.
+    pub(crate) async fn spool_dump(&self, dump: &DumpCommand) -> Result<SpooledDump> {
+        const ATTEMPT: &str = "store the dump in the data root";
+        let table = self.engine.volumes.table().clone();
+        let stage = move || {
+            table
+                .driver()
+                .stage("dump", BTreeMap::new())
+                .map_err(failed(ATTEMPT))
+        };
+        let directory = blocking(stage).await?;
+        let path = directory.path().join(dump_entry(&[]));
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)
+            .await;
+        let (mut file, mut pieces) = (file.map_err(failed(ATTEMPT))?, self.start_dump(dump).await?);
+        while let Some(piece) = pieces.try_next().await? {
+            if self.engine.volumes.table().spare_bytes() == Ok(0) {
+                return Err(failed(ATTEMPT)(
+                    "only the reserve for running containers is left: free some space",
+                ));
+            }
+            file.write_all(&piece).await.map_err(failed(ATTEMPT))?;
+        }
+        file.flush().await.map_err(failed(ATTEMPT))?;
+        Ok(SpooledDump {
+            path,
+            _directory: Box::new(directory),
+        })
+    }
+
+    async fn start_dump(&self, dump: &DumpCommand) -> Result<stream::BoxStream<'_, Result<Bytes>>> {
         let request = ExecCreateRequest {
             attach_stdout: true,
             attach_stderr: true,
@@ -57,12 +116,11 @@ impl Jobs {
             ..Default::default()
         };
         let output = Output::new(execs.start(&id, start).await.map_err(not_started)?.stream);
-        let id = id.as_str();
-        let pieces = stream::try_unfold(output, move |mut output| async move {
+        let pieces = stream::try_unfold((output, id), move |(mut output, id)| async move {
             match tokio::time::timeout(SILENCE_MAX, output.next()).await {
-                Ok(Ok(piece)) => Ok(Some((piece, output))),
+                Ok(Ok(piece)) => Ok(Some((piece, (output, id)))),
                 Ok(Err(_)) => {
-                    let code = execs.inspect(id).await.ok().and_then(|exec| exec.exit_code);
+                    let code = execs.inspect(&id).await.ok().and_then(|exec| exec.exit_code);
                     output.check_end(code).map(|()| None)
                 }
                 Err(_) => Err(output.failure(&format!(
@@ -71,20 +129,7 @@ impl Jobs {
                 ))),
             }
         });
-        let description = Description {
-            host: job.host.clone(),
-            tags: job.tags.clone(),
-            volumes: Vec::new(),
-            dump: true,
-        };
-        let snapshot = session
-            .back_up_stream(FILE, Box::pin(pieces), description)
-            .await?;
-        Ok(JobReport {
-            snapshots: vec![snapshot],
-            identities,
-            ..Default::default()
-        })
+        Ok(pieces.boxed())
     }
 
     /// Dumps of a database that has started on an empty volume must not expire the real ones.
@@ -114,7 +159,10 @@ impl Jobs {
 
 /// Waits for the first piece, since a later error reaches an HTTP client without its text.
 pub(crate) async fn read(session: &Session, snapshot: &str) -> Result<BoxStream<Result<Bytes>>> {
-    let mut rest = session.stream(snapshot, FILE).await?;
+    let snapshot = crate::jobs::find(session.snapshots().await?, snapshot)?;
+    let mut rest = session
+        .stream(&snapshot.id, dump_entry(&snapshot.volumes))
+        .await?;
     let first = rest.try_next().await?;
     Ok(Box::pin(stream::iter(first.map(Ok)).chain(rest)))
 }

@@ -1,210 +1,271 @@
-//! Snapshots of volumes: a directory for each, and a manifest with what restic does not restore.
+//! Backups of volumes and host paths. Several backups share one point, and each uploads its own part of it.
 
 use crate::Jobs;
-use crate::error::{Result, blocking, failed, no_point};
-use serde::{Deserialize, Serialize};
-use shoal_api_backend as backend;
-use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{BackupJob, FailureKind, JobError, JobReport, StoredSnapshot};
-use shoal_node_core_cluster::keys;
+use crate::dump::SpooledDump;
+use crate::error::{Result, blocking, failed};
+use crate::manifest::{MANIFEST, Manifest, Root, SavedVolume};
+use crate::upload::Captured;
+use shoal_api_backend::{self as backend, Containers, ListContainers};
+use shoal_api_types::backup::{
+    BackupJob, FailureKind, JobError, JobReport, Repository, dump_entry, folder_tag, snapshot_entry,
+};
+use shoal_api_types::container::ContainerSummary;
+use shoal_api_types::labels::{MAX_FREEZE_DEFAULT, MAX_FREEZE_FIXED};
+use shoal_api_types::volume::Volume;
+use shoal_node_core_cluster::volumes::is_system_path;
 use shoal_node_drivers_restic::{Description, Session};
-use shoal_node_os::xattrs::{self, Xattr};
-use shoal_node_points::Request;
-use shoal_node_volumes::ANONYMOUS;
-use std::collections::BTreeMap;
-use std::fs::{File, Permissions};
+use shoal_node_points::{Request, Tree};
+use std::collections::BTreeSet;
 use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 use std::time::Duration;
 
-/// No volume's name begins with a dot.
-const MANIFEST: &str = ".volumes.json";
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-
-#[derive(Serialize, Deserialize)]
-struct SavedVolume {
-    labels: BTreeMap<String, String>,
-    options: BTreeMap<String, String>,
-    root: Root,
+/// A backup of files that is ready for its point.
+struct Part {
+    session: Session,
+    job: BackupJob,
+    description: Description,
+    dump: Option<SpooledDump>,
 }
 
-/// A volume's top directory.
-#[derive(Serialize, Deserialize)]
-struct Root {
-    uid: u32,
-    gid: u32,
-    mode: u32,
-    modified: Timestamp,
-    xattrs: Vec<Xattr>,
+enum Begun {
+    Ready(Part),
+    /// It was a dump alone.
+    Done(JobReport),
 }
 
 impl Jobs {
-    pub(crate) async fn back_up_volumes(&self, session: &Session, job: BackupJob) -> Result<JobReport> {
-        let volumes: Vec<String> = job.volumes.keys().cloned().collect();
-        let request = Request {
-            volumes: volumes.clone(),
-            max_freeze: Duration::from_millis(job.max_freeze_ms),
-            previous: job
-                .volumes
-                .into_iter()
-                .filter_map(|(name, identity)| Some((name, identity?)))
-                .collect(),
+    /// This node's containers and volumes. No plugin is asked.
+    pub async fn inventory(&self) -> backend::Result<(Vec<ContainerSummary>, Vec<Volume>)> {
+        let options = ListContainers {
+            all: true,
+            ..ListContainers::default()
         };
-        let tree = self.points.tree(request).await.map_err(no_point)?;
-        let (table, names, top) = (
-            self.engine.volumes.table().clone(),
-            volumes.clone(),
-            tree.path().to_owned(),
-        );
+        let listed = Containers::list(&self.engine.containers, options).await?;
+        let containers = listed.iter().map(|one| ContainerSummary::clone(one)).collect();
+        Ok((containers, self.engine.volumes.named()))
+    }
+
+    /// Returns a result for each. Dumps come before the point, so that it has the files to which they refer.
+    pub(crate) async fn back_up(&self, all: Vec<(Repository, BackupJob)>) -> Vec<Result<JobReport>> {
+        let mut begun = Vec::new();
+        for (repository, job) in all {
+            begun.push(self.begin_backup(&repository, job).await);
+        }
+        let mut parts = Vec::new();
+        for one in &begun {
+            if let Ok(Begun::Ready(part)) = one {
+                parts.push(part);
+            }
+        }
+        let joint = match parts.len() {
+            0 | 1 => None,
+            _ => Some(self.capture_parts(&parts).await),
+        };
+        let names: BTreeSet<String> = parts
+            .iter()
+            .flat_map(|part| part.job.volumes.keys().cloned())
+            .collect();
+        let mut results = Vec::new();
+        for one in begun {
+            results.push(match (one, &joint) {
+                (Err(error), _) => Err(error),
+                (Ok(Begun::Done(report)), _) => Ok(report),
+                (Ok(Begun::Ready(part)), Some(Ok(captured))) => self.save_part(part, captured, &names).await,
+                (Ok(Begun::Ready(part)), Some(Err(why))) => {
+                    self.save_alone(part, Some(why.to_string())).await
+                }
+                (Ok(Begun::Ready(part)), None) => self.save_alone(part, None).await,
+            });
+        }
+        for result in &mut results {
+            self.count_backup(result).await;
+        }
+        results
+    }
+
+    async fn begin_backup(&self, repository: &Repository, job: BackupJob) -> Result<Begun> {
+        self.check_not_reverted(&job).await?;
+        let session = self.session(repository).await?;
+        // No service is frozen or dumped for a target that is down.
+        session.prepare().await?;
+        let job = blocking(move || only_data(job)).await?;
+        let dump = match &job.dump {
+            Some(dump) if !job.adds_dump || job.volumes.is_empty() => {
+                return self.back_up_dump(&session, &job, dump).await.map(Begun::Done);
+            }
+            Some(dump) => Some(self.spool_dump(dump).await?),
+            None => None,
+        };
+        let (folders, volumes): (Vec<_>, Vec<_>) = job
+            .volumes
+            .keys()
+            .cloned()
+            .partition(|name| name.starts_with('/'));
+        let description = Description {
+            host: job.host.clone(),
+            tags: folders
+                .iter()
+                .map(|path| folder_tag(path))
+                .chain(job.tags.clone())
+                .collect(),
+            volumes,
+            dump: dump.is_some(),
+            exclude: job.exclude.clone(),
+            ..Description::default()
+        };
+        Ok(Begun::Ready(Part {
+            session,
+            job,
+            description,
+            dump,
+        }))
+    }
+
+    async fn capture_parts(&self, parts: &[&Part]) -> Result<Captured> {
+        let mut request = Request {
+            max_freeze: Duration::MAX,
+            ..Request::default()
+        };
+        let mut snapshots = Vec::new();
+        for part in parts {
+            request.max_freeze = request
+                .max_freeze
+                .min(Duration::from_millis(part.job.max_freeze_ms));
+            for (name, identity) in &part.job.volumes {
+                request.volumes.push(name.clone());
+                if let Some(identity) = identity
+                    && request
+                        .previous
+                        .insert(name.clone(), identity.clone())
+                        .is_some_and(|other| other != *identity)
+                {
+                    return Err(JobError::new(
+                        FailureKind::Point,
+                        format!("they know different versions of {name}"),
+                    ));
+                }
+            }
+            snapshots.push((&part.session, &part.description));
+        }
+        for part in parts {
+            let file = dump_entry(&part.description.volumes);
+            if part.dump.is_some() && request.volumes.iter().any(|name| name == file) {
+                return Err(JobError::new(
+                    FailureKind::Point,
+                    "a volume has the name of a dump",
+                ));
+            }
+        }
+        // The default of one part must not give way beyond the label of another.
+        let has_label = parts
+            .iter()
+            .any(|part| Duration::from_millis(part.job.max_freeze_ms) != MAX_FREEZE_DEFAULT);
+        if has_label && request.max_freeze == MAX_FREEZE_DEFAULT {
+            request.max_freeze = MAX_FREEZE_FIXED;
+        }
+        self.capture(&snapshots, request).await
+    }
+
+    async fn save_alone(&self, part: Part, own_point: Option<String>) -> Result<JobReport> {
+        let captured = self.capture_parts(&[&part]).await?;
+        let report = self.save_part(part, &captured, &BTreeSet::new()).await?;
+        Ok(JobReport { own_point, ..report })
+    }
+
+    /// Leaves out those of `names` that belong to other parts.
+    async fn save_part(
+        &self,
+        part: Part,
+        captured: &Captured,
+        names: &BTreeSet<String>,
+    ) -> Result<JobReport> {
+        let Part {
+            session,
+            job,
+            mut description,
+            dump,
+        } = part;
+        for name in names {
+            if !job.volumes.contains_key(name) {
+                description.exclude.push(snapshot_entry(name));
+            }
+        }
+        let tree = &captured.tree;
+        self.write_manifest(tree, job.volumes.keys().cloned().collect())
+            .await?;
+        let file = tree.path().join(dump_entry(&description.volumes));
+        if let Some(dump) = &dump {
+            tokio::fs::hard_link(&dump.path, &file)
+                .await
+                .map_err(failed("add the dump to the files"))?;
+        }
+        let saved = captured.upload(&session, description).await;
+        if dump.is_some() {
+            tokio::fs::remove_file(&file)
+                .await
+                .map_err(failed("remove the copy of the dump"))?;
+        }
+        let mut identities = tree.point.identities.clone();
+        identities.retain(|name, _| job.volumes.contains_key(name));
+        Ok(JobReport {
+            snapshots: vec![saved?],
+            frozen_ms: tree.point.frozen.as_millis() as u64,
+            identities,
+            ..Default::default()
+        })
+    }
+
+    async fn write_manifest(&self, tree: &Tree, names: Vec<String>) -> Result<()> {
+        let table = self.engine.volumes.table().clone();
+        let (top, files) = (tree.path().to_owned(), tree.point.files.clone());
         blocking(move || {
-            let mut manifest = BTreeMap::new();
+            let mut manifest = Manifest::new();
             for name in names {
-                let volume = table.get(&name).map_err(failed("describe a volume"))?;
-                let root = Root::read(&top.join(&name)).map_err(failed("describe a volume"))?;
+                let attempt = format!("describe {name}");
+                let volume = (!name.starts_with('/'))
+                    .then(|| table.get(&name))
+                    .transpose()
+                    .map_err(failed(&attempt))?;
+                let (labels, options) = volume
+                    .map(|volume| (volume.labels, volume.options))
+                    .unwrap_or_default();
+                let root = Root::read(&top.join(snapshot_entry(&name))).map_err(failed(&attempt))?;
+                let file = files.contains(&name);
                 manifest.insert(
                     name,
                     SavedVolume {
-                        labels: volume.labels,
-                        options: volume.options,
+                        labels,
+                        options,
                         root,
+                        file,
                     },
                 );
             }
             let text = serde_json::to_vec(&manifest).map_err(failed("encode the manifest"))?;
             std::fs::write(top.join(MANIFEST), text).map_err(failed("write the manifest"))
         })
-        .await?;
-        let description = Description {
-            host: job.host,
-            tags: job.tags,
-            volumes,
-            dump: false,
-        };
-        let snapshot = tokio::select! {
-            saved = session.back_up_directory(tree.path(), description) => saved?,
-            error = tree.disk_full() => return Err(no_point(error)),
-        };
-        Ok(JobReport {
-            snapshots: vec![snapshot],
-            frozen_ms: tree.point.frozen.as_millis() as u64,
-            identities: tree.point.identities.clone(),
-            ..Default::default()
-        })
-    }
-
-    /// `names` maps the snapshot's volumes to this node's.
-    pub(crate) async fn restore_volumes(
-        &self,
-        session: &Session,
-        snapshot: StoredSnapshot,
-        mut names: BTreeMap<String, String>,
-        stack: Option<String>,
-        force: bool,
-    ) -> Result<JobReport> {
-        let lacks = |what: &str| {
-            JobError::new(
-                FailureKind::Config,
-                format!("snapshot {:.8} has no {what}", snapshot.id),
-            )
-        };
-        if snapshot.volumes.is_empty() {
-            return Err(lacks("volumes: write a dump to a file with -o"));
-        }
-        if names.is_empty() {
-            names.extend(snapshot.volumes.iter().map(|name| (name.clone(), name.clone())));
-        }
-        let text = session.read(&snapshot.id, MANIFEST).await?;
-        let mut manifest: BTreeMap<String, SavedVolume> =
-            serde_json::from_slice(&text).map_err(failed("parse the snapshot's manifest"))?;
-        // Every refusal comes before the first download.
-        let mut all = Vec::new();
-        for (saved_name, name) in names.clone() {
-            let saved = manifest
-                .remove(&saved_name)
-                .ok_or_else(|| lacks(&format!("volume {saved_name}")))?;
-            let (table, options) = (self.engine.volumes.table().clone(), saved.options.clone());
-            let stage = move || {
-                table
-                    .stage(&name, options, force)
-                    .map_err(|error| refusal(error).context(format!("volume {name}")))
-            };
-            all.push((blocking(stage).await?, saved_name, saved));
-        }
-        for (staged, saved_name, _) in &all {
-            let path = staged.path();
-            tokio::select! {
-                restored = session.restore(&snapshot.id, saved_name, &path) => restored?,
-                error = self.disk_full() => return Err(error),
-            }
-        }
-        let table = self.engine.volumes.table().clone();
-        let identities = blocking(move || {
-            let mut filled = Vec::new();
-            for (staged, _, mut saved) in all {
-                saved
-                    .root
-                    .apply(&staged.path())
-                    .map_err(failed("set a volume's owner and mode"))?;
-                // A plain prune would remove it.
-                saved.labels.remove(ANONYMOUS);
-                if let Some(stack) = &stack {
-                    saved.labels = keys::volume_labels(staged.name(), saved.labels, &[stack.as_str()]);
-                }
-                filled.push((staged, saved.labels));
-            }
-            table.publish_all(filled, force).map_err(refusal)?;
-            names
-                .into_values()
-                .map(|name| Ok((name.clone(), table.identity(&name).map_err(refusal)?)))
-                .collect()
-        });
-        Ok(JobReport {
-            identities: identities.await?,
-            snapshots: vec![snapshot],
-            ..Default::default()
-        })
-    }
-
-    /// A snapshot's size includes holes, so it cannot tell in advance whether a restore fits.
-    async fn disk_full(&self) -> JobError {
-        while self.engine.volumes.table().spare_bytes() != Ok(0) {
-            tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
-        }
-        let message = "no space left in the data root, apart from the reserve for running containers: free some, or restore to another node";
-        JobError::new(FailureKind::Other, message)
+        .await
     }
 }
 
-fn refusal(error: backend::Error) -> JobError {
-    match error.message.contains("is not empty") {
-        true => JobError::new(FailureKind::NotEmpty, error.message),
-        false => JobError::new(FailureKind::Other, error.message),
+/// Drops the host paths that hold no data. One that was saved before stays, so that its loss fails the backup.
+fn only_data(mut job: BackupJob) -> Result<BackupJob> {
+    let all = Vec::from_iter(job.volumes.keys().cloned()).join(", ");
+    job.volumes
+        .retain(|name, previous| !name.starts_with('/') || previous.is_some() || may_be_data(name.as_ref()));
+    if job.volumes.is_empty() && job.dump.is_none() {
+        let why = format!(
+            "there are no files to back up at {all}: create them, or use the label shoal.data=disposable instead of a backup"
+        );
+        return Err(JobError::new(FailureKind::Config, why));
     }
+    Ok(job)
 }
 
-impl Root {
-    fn read(path: &Path) -> io::Result<Self> {
-        let directory = File::open(path)?;
-        let metadata = directory.metadata()?;
-        Ok(Self {
-            uid: metadata.uid(),
-            gid: metadata.gid(),
-            mode: metadata.mode() & 0o7777,
-            modified: metadata.modified()?.into(),
-            xattrs: xattrs::all(&directory)?,
-        })
-    }
-
-    /// After the contents, which would inherit a default ACL.
-    fn apply(&self, path: &Path) -> io::Result<()> {
-        let directory = File::open(path)?;
-        shoal_node_os::userns::check_ids(self.uid, self.gid)?;
-        fchown(&directory, Some(self.uid), Some(self.gid))?;
-        xattrs::set(&directory, &self.xattrs)?;
-        directory.set_permissions(Permissions::from_mode(self.mode))?;
-        self.modified
-            .system_time()
-            .map_or(Ok(()), |time| directory.set_modified(time))
+fn may_be_data(path: &Path) -> bool {
+    match path.canonicalize() {
+        Ok(real) => (real.is_dir() || real.is_file()) && !is_system_path(&real.to_string_lossy()),
+        Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
 }

@@ -1,20 +1,21 @@
-//! One backup of one source, and `shoal backup run`.
+//! The backups of one batch: prepare each, send one job, record each.
 
-use crate::progress::{Messages, Progress};
-use crate::store::select;
-use crate::turns::Work;
+use crate::progress::Progress;
+use crate::turns::{Turn, Work};
 use crate::{Scheduler, now};
 use futures_util::future::join_all;
 use shoal_api_backend::{Error, Result};
+use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    FailureKind, GoodBackup, Job, JobError, JobReport, Operation, RunBackups, Source, SourceKind,
+    BackupJob, FailureKind, GoodBackup, Job, JobError, JobReport, Operation, Repository, Source, SourceKind,
+    run_tag,
 };
 use shoal_api_types::sizes::binary_size;
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::approval;
 use shoal_node_core_backup::records::{self, is_same, share_repository};
 use shoal_node_core_backup::target::repository;
 use shoal_node_core_backup::wanted::Wanted;
+use shoal_node_core_backup::{approval, runs};
 use shoal_node_core_cluster::keys::Key;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::time::{Duration, Instant};
@@ -22,76 +23,139 @@ use std::time::{Duration, Instant};
 /// Frees the repository from a job that never ends.
 const BACKUP_HOURS_MAX: u64 = 48;
 
-impl Scheduler {
-    pub(crate) async fn run_now(&self, RunBackups { names, reset }: RunBackups) -> Result<Messages> {
-        if reset && names.is_empty() {
-            return Err(Error::invalid("--reset needs the name of a service or container"));
-        }
-        let wanted = self.discover().await?;
-        let mut all = self.stored_sources().await?;
-        all.retain(|source| source.active);
-        // A label that names an unknown target has no source, and must fail rather than be skipped.
-        let unknown = wanted
-            .iter()
-            .filter(|wanted| all.iter().all(|source| source.target != wanted.target));
-        let unknown: Vec<_> = unknown.map(Wanted::source).collect();
-        let selected = select([&all[..], &unknown].concat(), &names)?;
-        let mut waiting: Vec<_> = names
-            .iter()
-            .flat_map(|name| approval::waiting(&all, name))
-            .collect();
-        waiting.retain(|source| !selected.contains(source));
-        let is_state = |source: &Source| source.subject.kind == SourceKind::Cluster;
-        all.retain(|state| is_state(state) && selected.iter().any(|source| source.target == state.target));
+/// Backups that start together.
+#[derive(Clone, Copy)]
+pub(crate) struct Run<'a> {
+    pub name: &'a str,
+    /// The sources whose changed data is accepted.
+    pub reset: &'a [Source],
+    pub progress: &'a Progress,
+}
 
-        let this = self.clone();
-        Ok(Progress::spawn(move |progress| async move {
-            let (this, progress, selected) = (&this, &progress, &selected);
-            for source in &waiting {
-                progress.report(
-                    &source.name,
-                    format!("WARNING: not backed up: {}", approval::refusal(source)),
-                );
-            }
-            let run = |source: Source| async move {
-                let _turn = progress.wait_for(&this.turns, &source, Work::Write).await;
-                let result = this
-                    .back_up(&source, reset && selected.contains(&source), progress)
-                    .await;
-                (source.name, result)
-            };
-            let data: Vec<_> = selected
-                .iter()
-                .filter(|source| !is_state(source))
-                .cloned()
-                .collect();
-            let mut results = join_all(data.into_iter().map(run)).await;
-            // The state comes last, so that its catalog has these backups.
-            if selected.iter().any(is_state) || results.iter().any(|(_, result)| result.is_ok()) {
-                results.extend(join_all(all.into_iter().map(run)).await);
-            }
-            progress.conclude("back up", results)?;
-            Ok("Backup complete".into())
-        }))
+struct Prepared {
+    source: Source,
+    wanted: Wanted,
+    reset: bool,
+    repository: Repository,
+    /// Empty for the cluster's state.
+    job: BackupJob,
+}
+
+impl Scheduler {
+    pub(crate) async fn run_all(&self, sources: Vec<Source>, run: Run<'_>) -> Vec<(String, Result<()>)> {
+        let one = |batch: Vec<Source>| async move {
+            let results = self.run_batch(&batch, None, run).await;
+            Vec::from_iter(batch.into_iter().map(|source| source.name).zip(results))
+        };
+        let all = join_all(runs::batches(sources).into_iter().map(one)).await;
+        all.into_iter().flatten().collect()
     }
 
-    /// The caller holds the repository's turn.
+    /// Waits for the batch's turn unless it is given.
+    pub(crate) async fn run_batch(
+        &self,
+        batch: &[Source],
+        turn: Option<Turn>,
+        run: Run<'_>,
+    ) -> Vec<Result<()>> {
+        let _turn = match turn.or_else(|| self.turns.try_take_all(batch, Work::Write)) {
+            Some(turn) => turn,
+            None => {
+                run.progress
+                    .report(&batch[0].name, "waiting for another job to end");
+                self.turns.take_all(batch, Work::Write).await
+            }
+        };
+        self.back_up_all(batch, run).await
+    }
+
+    /// A run of one source. The caller holds the repository's turn.
     pub(crate) async fn back_up(&self, source: &Source, reset: bool, progress: &Progress) -> Result<()> {
-        let (source, target) = self.reload(source).await?;
-        if source.awaits_approval() {
-            return Err(Error::conflict(approval::refusal(&source)));
-        }
-        self.while_writable(&target, self.back_up_to(&target, source, reset, progress))
-            .await
+        let (batch, name) = (std::slice::from_ref(source), runs::name(now()));
+        let reset = if reset { batch } else { &[] };
+        self.back_up_all(
+            batch,
+            Run {
+                name: &name,
+                reset,
+                progress,
+            },
+        )
+        .await
+        .remove(0)
+    }
+
+    /// Returns a result for each source.
+    async fn back_up_all(&self, batch: &[Source], run: Run<'_>) -> Vec<Result<()>> {
+        let work = async {
+            let target = self.target(&batch[0].target).await?;
+            self.while_writable(&target, Box::pin(self.back_up_to(&target, batch, run)))
+                .await
+        };
+        work.await.unwrap_or_else(|error| vec![Err(error); batch.len()])
     }
 
     async fn back_up_to(
         &self,
         target: &BackupTarget,
-        mut source: Source,
-        reset: bool,
-        progress: &Progress,
-    ) -> Result<()> {
+        batch: &[Source],
+        run: Run<'_>,
+    ) -> Result<Vec<Result<()>>> {
+        let (time, began) = (now(), Instant::now());
+        let (mut results, mut ready) = (vec![Ok(()); batch.len()], Vec::new());
+        for (index, source) in batch.iter().enumerate() {
+            match self.prepare_backup(target, source, run).await {
+                Ok(prepared) => ready.push((index, prepared)),
+                Err(error) => results[index] = Err(error),
+            }
+        }
+        let outdated = self.scope().await?.outdated;
+        let mut saved = Vec::new();
+        while let Some((_, first)) = ready.first() {
+            // Data may have moved during the wait for the turn.
+            let node = first.source.subject.node_id.clone();
+            let is_outdated = outdated.contains(&node);
+            let count = ready
+                .iter()
+                .take_while(|(_, one)| one.source.subject.node_id == node)
+                .count();
+            let (indices, mut parts): (Vec<usize>, Vec<Prepared>) =
+                ready.drain(..if is_outdated { 1 } else { count }).unzip();
+            let upload = self.upload(&mut parts, is_outdated);
+            let late = |_| {
+                Err(JobError::new(
+                    FailureKind::Target,
+                    format!("it did not end within {BACKUP_HOURS_MAX} hours"),
+                ))
+            };
+            let reports = tokio::time::timeout(Duration::from_secs(BACKUP_HOURS_MAX * 3600), upload).await;
+            let reports = reports
+                .unwrap_or_else(late)
+                .unwrap_or_else(|error| vec![Err(error); parts.len()]);
+            let mut reports = reports.into_iter();
+            for (index, part) in indices.into_iter().zip(parts) {
+                results[index] = match reports.next().unwrap_or_else(|| Ok(JobReport::default())) {
+                    Ok(report) => self.record_backup(&part, report, (time, began), run).await,
+                    Err(error) => self.fail(&part.source, error).await,
+                };
+                saved.push((index, part));
+            }
+        }
+        for (index, part) in saved {
+            if results[index].is_ok() && part.source.last.is_some() {
+                results[index] = self
+                    .maintain(&part.source, part.wanted.keep, part.reset, run.progress)
+                    .await;
+            }
+        }
+        Ok(results)
+    }
+
+    async fn prepare_backup(&self, target: &BackupTarget, source: &Source, run: Run<'_>) -> Result<Prepared> {
+        let (mut source, _) = self.reload(source).await?;
+        if source.awaits_approval() {
+            return Err(Error::conflict(approval::refusal(&source)));
+        }
         let wanted = match self.wanted(&source).await {
             Ok(wanted) => wanted.ok_or_else(|| Error::not_found("it was removed, or has lost its label"))?,
             Err(error) => return self.fail(&source, error).await,
@@ -101,90 +165,43 @@ impl Scheduler {
             return Err(Error::conflict("it has no data yet: start it first"));
         }
         source.subject.clone_from(&wanted.subject);
+        let reset = run.reset.iter().any(|own| is_same(own, &source));
         if reset {
             source.identities.clear();
         }
-        progress.report(&source.name, format!("backing up to {}", target.name));
-        let (time, began) = (now(), Instant::now());
+        run.progress
+            .report(&source.name, format!("backing up to {}", target.name));
         let catalog = self.stored_sources().await?;
-        let upload = self.upload(target, &mut source, &wanted, catalog, reset);
-        let late = |_| {
-            Err(JobError::new(
-                FailureKind::Target,
-                format!("it did not end within {BACKUP_HOURS_MAX} hours"),
-            ))
-        };
-        let report = match tokio::time::timeout(Duration::from_secs(BACKUP_HOURS_MAX * 3600), upload)
-            .await
-            .unwrap_or_else(late)
-        {
-            Ok(report) => report,
-            Err(error) => return self.fail(&source, error).await,
-        };
-        let Some(snapshot) = report.snapshots.last().filter(|snapshot| snapshot.complete) else {
-            return self
-                .fail(
-                    &source,
-                    JobError::new(FailureKind::Other, "the node reported no complete snapshot"),
-                )
-                .await;
-        };
-        let good = GoodBackup {
-            time,
-            duration_ms: began.elapsed().as_millis() as u64,
-            frozen_ms: report.frozen_ms,
-            ..records::backup_of(snapshot)
-        };
-        let record = |all: &mut Vec<BackupSource>| {
-            records::succeeded(all, &source, &good, &records::identities(&report), now());
-            Ok(())
-        };
-        self.swarm.change(&record).await?;
-        tracing::info!(
-            source = source.name,
-            to = target.name,
-            snapshot = good.snapshot,
-            "backed up"
-        );
-        let [size, added] = [good.bytes, good.added_bytes].map(|bytes| binary_size(bytes as f64));
-        progress.report(
-            &source.name,
-            format!("saved snapshot {:.8}: {size}, {added} added", good.snapshot),
-        );
-        for skipped in &source.subject.skipped {
-            progress.report(&source.name, format!("WARNING: not backed up: {skipped}"));
-        }
-        match source.last {
-            Some(_) => self.maintain(&source, wanted.keep, reset, progress).await,
-            None => Ok(()),
+        match self.backup_job(target, &source, &wanted, &catalog, reset).await {
+            Ok((repository, mut job)) => {
+                job.tags.push(run_tag(run.name));
+                Ok(Prepared {
+                    source,
+                    wanted,
+                    reset,
+                    repository,
+                    job,
+                })
+            }
+            Err(error) => self.fail(&source, error).await,
         }
     }
 
-    /// For the cluster's state, sets what `source` has skipped.
-    async fn upload(
+    async fn backup_job(
         &self,
         target: &BackupTarget,
-        source: &mut Source,
+        source: &Source,
         wanted: &Wanted,
-        mut catalog: Vec<Source>,
+        catalog: &[Source],
         reset: bool,
-    ) -> Result<JobReport, JobError> {
+    ) -> Result<(Repository, BackupJob), JobError> {
         if source.subject.kind == SourceKind::Cluster {
             let mut repository = repository(target, &source.repository);
             // Adding the target has created this repository.
             repository.may_init = reset;
-            catalog.retain(|other| other.target == target.name && !other.awaits_approval());
-            let saved = self
-                .jobs
-                .back_up_cluster(&repository, &target.name, catalog)
-                .await?;
-            source.subject.skipped = saved.skipped;
-            return Ok(JobReport {
-                snapshots: vec![saved.snapshot],
-                ..JobReport::default()
-            });
+            return Ok((repository, BackupJob::default()));
         }
-        let operation = Operation::Backup(wanted.job(source)?);
+        let job = wanted.job(source)?;
         let mut repository = self.keys_for(&source.subject.node_id, target, Key::Backup(source))?;
         repository.may_init = reset
             || !catalog
@@ -193,21 +210,133 @@ impl Scheduler {
         if !reset && records::is_unverifiable(source) {
             records::check_history(source, &self.list(target, source).await?.0)?;
         }
-        self.jobs
-            .run_on(
-                &source.subject.node_id,
-                Job {
-                    repository,
-                    operation,
-                },
-            )
-            .await
+        Ok((repository, job))
     }
 
-    async fn fail(&self, source: &Source, mut error: JobError) -> Result<()> {
+    /// `parts` are on one node. A node that runs 0.4.0 gets a single one.
+    async fn upload(
+        &self,
+        parts: &mut [Prepared],
+        is_outdated: bool,
+    ) -> Result<Vec<Result<JobReport, JobError>>, JobError> {
+        if parts[0].source.subject.kind == SourceKind::Cluster {
+            return Ok(vec![self.upload_state(&mut parts[0]).await]);
+        }
+        let operation = match is_outdated {
+            true => Operation::Backup(parts[0].job.clone()),
+            false => Operation::BackupAll(
+                parts
+                    .iter()
+                    .map(|part| (part.repository.clone(), part.job.clone()))
+                    .collect(),
+            ),
+        };
+        let job = Job {
+            repository: parts[0].repository.clone(),
+            operation,
+        };
+        let subject = &parts[0].source.subject;
+        let report = self.jobs.run_on(&subject.node_id, job).await?;
+        if is_outdated {
+            return Ok(vec![Ok(report)]);
+        }
+        let on_node = |error: JobError| match subject.node_id.is_empty() {
+            true => error,
+            false => error.context(format!("node {}", subject.node)),
+        };
+        Ok(report
+            .parts
+            .into_iter()
+            .map(|part| part.map_err(on_node))
+            .collect())
+    }
+
+    /// Also sets what the source has skipped.
+    async fn upload_state(&self, part: &mut Prepared) -> Result<JobReport, JobError> {
+        let (source, catalog) = (&mut part.source, self.stored_sources().await);
+        let mut catalog = catalog.map_err(|error| JobError::new(FailureKind::Node, error.message))?;
+        catalog.retain(|other| other.target == source.target && !other.awaits_approval());
+        let saved = self
+            .jobs
+            .back_up_cluster(&part.repository, &source.target, catalog)
+            .await?;
+        source.subject.skipped = saved.skipped;
+        Ok(JobReport {
+            snapshots: vec![saved.snapshot],
+            ..JobReport::default()
+        })
+    }
+
+    async fn record_backup(
+        &self,
+        part: &Prepared,
+        report: JobReport,
+        (time, began): (Timestamp, Instant),
+        run: Run<'_>,
+    ) -> Result<()> {
+        let source = &part.source;
+        let Some(snapshot) = report.snapshots.last().filter(|snapshot| snapshot.complete) else {
+            let error = JobError::new(FailureKind::Other, "the node reported no complete snapshot");
+            return self.fail(source, error).await;
+        };
+        let good = GoodBackup {
+            time,
+            duration_ms: began.elapsed().as_millis() as u64,
+            frozen_ms: report.frozen_ms,
+            counts: report.counts.clone(),
+            ..records::backup_of(snapshot)
+        };
+        let record = |all: &mut Vec<BackupSource>| {
+            records::succeeded(all, source, &good, &records::identities(&report), now());
+            Ok(())
+        };
+        self.swarm.change(&record).await?;
+        tracing::info!(
+            source = source.name,
+            to = source.target,
+            snapshot = good.snapshot,
+            "backed up"
+        );
+        let say = |text: String| run.progress.report(&source.name, text);
+        let [size, added] = [good.bytes, good.added_bytes].map(|bytes| binary_size(bytes as f64));
+        let of_run = snapshot
+            .run()
+            .map(|name| format!(", in run {name}"))
+            .unwrap_or_default();
+        say(format!(
+            "saved snapshot {:.8}: {size}, {added} added{of_run}",
+            good.snapshot
+        ));
+        for skipped in &source.subject.skipped {
+            say(format!("WARNING: not backed up: {skipped}"));
+        }
+        let saved = snapshot.folders();
+        for path in source.subject.folders.iter().filter(|path| !saved.contains(path)) {
+            say(format!(
+                "skipped {path}: it is absent, a socket or a part of the system"
+            ));
+        }
+        if source.subject.adds_dump && !snapshot.dump {
+            say("WARNING: it is not running, so the snapshot has its files but no dump".into());
+        }
+        if let Some(why) = &report.own_point {
+            tracing::warn!(
+                source = source.name,
+                why,
+                "a backup could not share the point of its stack"
+            );
+            say(format!(
+                "WARNING: not from the same instant as the rest of its stack: {why}"
+            ));
+        }
+        part.wanted.notes.iter().cloned().for_each(say);
+        Ok(())
+    }
+
+    async fn fail<T>(&self, source: &Source, mut error: JobError) -> Result<T> {
         if error.kind == FailureKind::Discontinued && !error.message.contains("--reset") {
             error.message += &format!(
-                ": restore the data with `shoal backup restore {0}`, or accept the change with `shoal backup run --reset {0}`",
+                ": restore the data with `shoal data restore {0}`, or accept the change with `shoal backup run --reset {0}`",
                 source.name
             );
         }

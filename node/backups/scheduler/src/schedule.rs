@@ -1,12 +1,15 @@
 //! Starts the backups that are due.
 
+use crate::backup::Run;
 use crate::progress::Progress;
 use crate::turns::{Turn, Work};
 use crate::{Scheduler, now};
+use futures_util::FutureExt;
 use shoal_api_types::backup::Source;
-use shoal_node_core_backup::statuses;
+use shoal_node_core_backup::{runs, statuses};
 use shoal_raft_objects::BackupTarget;
 use std::collections::HashMap;
+use std::future::pending;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -27,6 +30,7 @@ impl Scheduler {
                 tokio::select! {
                     () = self.keep_discovering() => {}
                     () = self.keep_checking_nodes() => {}
+                    () = self.finish_requested().then(|()| pending::<()>()) => {}
                     () = self.keep_starting() => {}
                 }
             }
@@ -67,31 +71,49 @@ impl Scheduler {
                 self.swarm.known().unwrap_or_default(),
                 self.swarm.known().unwrap_or_default(),
             );
-            let mut due = statuses(&targets, &sources, now());
-            due.retain(|status| status.next.is_some_and(|next| next <= now()));
-            // The longest wait first, so that frequent backups starve no others.
-            due.sort_by_key(|status| status.next);
-            for source in due.into_iter().map(|status| status.source) {
-                let key = (source.target.clone(), source.name.clone());
-                if !started.contains_key(&key)
-                    && let Some(turn) = self.turns.try_take(&source, Work::Write)
-                {
-                    started.insert(key, tasks.spawn(self.clone().run_due(source, turn)));
+            let key = |source: &Source| (source.target.clone(), source.name.clone());
+            let mut idle = statuses(&targets, &sources, now());
+            idle.retain(|status| !started.contains_key(&key(&status.source)));
+            let name = runs::name(now());
+            for run in runs::due(idle, now()) {
+                let batches = runs::batches(run);
+                let turns = Vec::from_iter(
+                    batches
+                        .iter()
+                        .map(|batch| self.turns.try_take_all(batch, Work::Write)),
+                );
+                if turns.iter().all(Option::is_none) {
+                    continue;
+                }
+                // Those without a turn wait for it under the run's name.
+                for (batch, turn) in batches.into_iter().zip(turns) {
+                    let task = tasks.spawn(self.clone().run_due(batch.clone(), turn, name.clone()));
+                    started.extend(batch.iter().map(|source| (key(source), task.clone())));
                 }
             }
             sleep(TICK).await;
         }
     }
 
-    async fn run_due(self, source: Source, turn: Turn) {
-        // The failure is logged and stored.
-        let _ = self.back_up(&source, false, &Progress::default()).await;
-        drop(turn);
-        let is_recorded = |(stored, _): (Source, _)| {
-            (stored.last, stored.failure) != (source.last.clone(), source.failure.clone())
-        };
-        if !self.reload(&source).await.is_ok_and(is_recorded) {
-            sleep(UNRECORDED_DELAY).await;
+    async fn run_due(self, batch: Vec<Source>, turn: Option<Turn>, name: String) {
+        let progress = &Progress::default();
+        // Failures are logged and stored.
+        self.run_batch(
+            &batch,
+            turn,
+            Run {
+                name: &name,
+                reset: &[],
+                progress,
+            },
+        )
+        .await;
+        for source in batch {
+            let stored = self.reload(&source).await;
+            if !stored.is_ok_and(|(stored, _)| stored.last != source.last || stored.failure != source.failure)
+            {
+                return sleep(UNRECORDED_DELAY).await;
+            }
         }
     }
 }

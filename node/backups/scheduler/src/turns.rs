@@ -21,7 +21,7 @@ pub(crate) enum Work {
 struct Claim {
     work: Work,
     target: String,
-    repository: String,
+    repositories: Vec<String>,
     node: String,
 }
 
@@ -33,10 +33,16 @@ pub(crate) struct Turn(Turns, Claim);
 
 impl Turns {
     pub fn try_take(&self, source: &Source, work: Work) -> Option<Turn> {
+        self.try_take_all(std::slice::from_ref(source), work)
+    }
+
+    /// One turn for a job on several sources of one target and node.
+    pub fn try_take_all(&self, batch: &[Source], work: Work) -> Option<Turn> {
+        let source = batch.first()?;
         let claim = Claim {
             work,
             target: source.target.clone(),
-            repository: source.repository.clone(),
+            repositories: batch.iter().map(|source| source.repository.clone()).collect(),
             node: source.subject.node_id.clone(),
         };
         let is_taken = self.0.send_if_modified(|running| {
@@ -48,9 +54,13 @@ impl Turns {
     }
 
     pub async fn take(&self, source: &Source, work: Work) -> Turn {
+        self.take_all(std::slice::from_ref(source), work).await
+    }
+
+    pub async fn take_all(&self, batch: &[Source], work: Work) -> Turn {
         let mut changes = self.0.subscribe();
         loop {
-            if let Some(turn) = self.try_take(source, work) {
+            if let Some(turn) = self.try_take_all(batch, work) {
                 return turn;
             }
             let _ = changes.changed().await;
@@ -74,7 +84,8 @@ impl Claim {
         if self.work == Work::List {
             return alike.count() < LISTINGS_MAX;
         }
-        others.all(|other| other.work == Work::List || other.repository != self.repository)
+        let is_own = |repository: &String| self.repositories.contains(repository);
+        others.all(|other| other.work == Work::List || !other.repositories.iter().any(is_own))
             && alike.clone().count() < PER_TARGET_MAX
             && alike.filter(|other| other.node == self.node).count() < PER_NODE_MAX
     }

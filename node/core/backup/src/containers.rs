@@ -1,23 +1,34 @@
-//! The backups of one node's plain containers, running or not.
+//! The data sets of one node's plain containers, running or not.
 
+use crate::sets::{Mount, Owner, Set};
 use crate::target::consists_of;
-use crate::wanted::Wanted;
-use shoal_api_types::backup::{SourceKind, Subject};
+use shoal_api_types::backup::SourceKind;
 use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::labels::BACKUP;
-use shoal_api_types::mount::MountType;
-use std::collections::BTreeSet;
+use shoal_api_types::mount::{MountPoint, MountType};
+use shoal_api_types::volume::Volume;
+use shoal_node_core_cluster::volumes::is_system_path;
+use shoal_raft_objects::VolumeStorage;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 
 const TASK: &str = "com.docker.swarm.task.id";
+const POD: &str = "io.kubernetes.pod.uid";
+const ANONYMOUS: &str = "com.docker.volume.anonymous";
+/// Begins the name of a builder, whose volume is a cache.
+const BUILDER: &str = "buildx_buildkit_";
 
 pub struct Host<'a> {
     pub node_id: &'a str,
     pub node: &'a str,
     pub containers: &'a [ContainerSummary],
-    /// The named volumes whose files are in the node's data root.
-    pub local_volumes: &'a BTreeSet<String>,
-    /// Whether a bind mount's source holds no application's data.
-    pub is_system_path: fn(&str) -> bool,
+    pub volumes: &'a [Volume],
+}
+
+struct Member<'a> {
+    container: &'a ContainerSummary,
+    owner: Owner,
+    uncovered: Vec<String>,
 }
 
 pub fn is_labelled(container: &ContainerSummary) -> bool {
@@ -46,91 +57,184 @@ fn name(container: &ContainerSummary) -> &str {
 }
 
 impl Host<'_> {
-    pub fn wanted(&self) -> Vec<Wanted> {
-        let labelled = self.containers.iter().filter(|container| is_labelled(container));
-        // No engine accepts another name, but a node can report any.
-        labelled
-            .filter(|owner| is_file_name(name(owner)))
-            .filter_map(|owner| self.wanted_by(owner))
-            .collect()
+    /// Those with a label, and the others that have data.
+    pub fn sets(&self) -> Vec<Set> {
+        let all = self.members();
+        let (mut sets, mut seen) = (Vec::<Set>::new(), BTreeSet::new());
+        for first in &all {
+            let has_label = is_labelled(first.container);
+            let has_data = !first.owner.mounts.is_empty() || !first.uncovered.is_empty();
+            if !has_label && (!has_data || seen.contains(&first.owner.name)) {
+                continue;
+            }
+            let group = group(
+                first,
+                all.iter()
+                    .filter(|other| has_label || !seen.contains(&other.owner.name)),
+            );
+            seen.extend(group.iter().map(|member| member.owner.name.clone()));
+            let set = self.set(&group);
+            match sets.iter_mut().find(|known| known.members == set.members) {
+                Some(known) => known.owners.push(first.owner.clone()),
+                None => sets.push(set),
+            }
+        }
+        sets
     }
 
-    fn wanted_by(&self, owner: &ContainerSummary) -> Option<Wanted> {
-        let group = self.group(owner);
-        let sorted = |all: BTreeSet<String>| all.into_iter().collect();
-        let subject = Subject {
+    fn set(&self, group: &[&Member<'_>]) -> Set {
+        let sorted = |all: BTreeSet<String>| Vec::from_iter(all);
+        let mounts = group.iter().flat_map(|member| &member.owner.mounts);
+        let (folders, volumes) = mounts
+            .map(|mount| mount.item.clone())
+            .partition(|item| item.starts_with('/'));
+        // Another member's label applies to that member's own group.
+        let others = group[1..].iter().filter(|member| !is_labelled(member.container));
+        Set {
+            name: group[0].owner.source.clone(),
+            stack: group[0].owner.stack.clone(),
             kind: SourceKind::Container,
-            owner: name(owner).into(),
-            members: sorted(group.iter().map(|member| name(member).into()).collect()),
-            stack: compose(owner, "project").unwrap_or_default().into(),
             node_id: self.node_id.into(),
             node: self.node.into(),
-            volumes: sorted(
-                group
-                    .iter()
-                    .flat_map(|member| self.volumes(member))
-                    .cloned()
-                    .collect(),
-            ),
-            skipped: sorted(group.iter().flat_map(|member| self.skipped(member)).collect()),
-            ..Subject::default()
-        };
-        // Compose renames a container while it replaces it.
-        let (name, repository) =
-            match ["project", "service", "container-number"].map(|key| compose(owner, key)) {
-                [Some(project), Some(service), Some(number)] => (
-                    format!("{project}-{service}-{number}"),
-                    format!("compose/{project}/{service}"),
-                ),
-                _ => (name(owner).to_owned(), format!("containers/{}", name(owner))),
-            };
-        let mut wanted = Wanted::new(name, repository, subject, &owner.labels)?;
-        wanted.container = (owner.state == "running").then(|| owner.id.clone());
-        Some(wanted)
-    }
-
-    /// The containers that shared volumes connect with `owner`. One without the label must be in the same project, so that a
-    /// visiting tool does not add its own volumes.
-    fn group<'a>(&'a self, owner: &'a ContainerSummary) -> Vec<&'a ContainerSummary> {
-        let project = compose(owner, "project");
-        let is_related = |other: &&ContainerSummary| {
-            let in_project = project.is_some() && compose(other, "project") == project && is_plain(other);
-            other.id != owner.id && (in_project || is_labelled(other))
-        };
-        let mut others: Vec<_> = self.containers.iter().filter(is_related).collect();
-        let (mut group, mut volumes) = (vec![owner], self.volumes(owner).collect::<BTreeSet<_>>());
-        while let Some(index) = others
-            .iter()
-            .position(|other| self.volumes(other).any(|name| volumes.contains(name)))
-        {
-            let member = others.swap_remove(index);
-            volumes.extend(self.volumes(member));
-            group.push(member);
+            members: sorted(group.iter().map(|member| member.owner.name.clone()).collect()),
+            volumes: sorted(volumes),
+            folders: sorted(folders),
+            uncovered: sorted(group.iter().flat_map(|member| member.uncovered.clone()).collect()),
+            owners: group[..1]
+                .iter()
+                .chain(others)
+                .map(|member| member.owner.clone())
+                .collect(),
+            ..Set::default()
         }
-        group
     }
 
-    fn volumes<'a>(&self, container: &'a ContainerSummary) -> impl Iterator<Item = &'a String> {
-        let mounts = container
-            .mounts
+    /// Those with a label come first, and then Compose's.
+    fn members(&self) -> Vec<Member<'_>> {
+        let volumes: BTreeMap<_, _> = self.volumes.iter().map(|volume| (&volume.name, volume)).collect();
+        let item = |mount: &MountPoint| item(mount, volumes.get(&mount.name).copied());
+        let tasks = self
+            .containers
             .iter()
-            .filter(|mount| mount.kind == MountType::Volume);
-        mounts
-            .map(|mount| &mount.name)
-            .filter(|name| self.local_volumes.contains(*name))
-    }
-
-    fn skipped(&self, container: &ContainerSummary) -> impl Iterator<Item = String> {
-        let writable = container.mounts.iter().filter(|mount| mount.rw);
-        writable.filter_map(|mount| match mount.kind {
-            MountType::Bind if !(self.is_system_path)(&mount.source) => {
-                Some(format!("the bind mount at {}", mount.destination))
+            .filter(|container| container.labels.contains_key(TASK));
+        let of_tasks: BTreeSet<_> = tasks
+            .flat_map(|task| &task.mounts)
+            .filter(|mount| mount.rw)
+            .filter_map(item)
+            .collect();
+        let mut all = Vec::new();
+        for container in self.containers {
+            let is_internal = container.labels.contains_key(POD) || name(container).starts_with(BUILDER);
+            // No engine accepts another name, but a node can report any.
+            if !is_plain(container)
+                || !is_file_name(name(container))
+                || (is_internal && !is_labelled(container))
+            {
+                continue;
             }
-            MountType::Volume if !self.local_volumes.contains(&mount.name) => Some(format!(
-                "the anonymous or external volume at {}",
-                mount.destination
-            )),
-            _ => None,
-        })
+            let (mut owner, mut uncovered) = (owner(container), Vec::new());
+            for mount in &container.mounts {
+                let (path, writes) = (mount.destination.clone(), mount.rw);
+                match item(mount) {
+                    Some(item) if item.starts_with('/') && (!writes || is_system_path(&item)) => {}
+                    // The service's policy decides, not that of a visitor.
+                    Some(item) if of_tasks.contains(&item) && !is_labelled(container) => {}
+                    Some(item) => owner.mounts.push(Mount { item, path, writes }),
+                    None if writes && mount.kind == MountType::Volume => {
+                        uncovered.push(format!("the anonymous or external volume at {path}"))
+                    }
+                    None => {}
+                }
+            }
+            all.push(Member {
+                container,
+                owner,
+                uncovered,
+            });
+        }
+        all.sort_by_cached_key(|Member { container, owner, .. }| {
+            (
+                !is_labelled(container),
+                owner.stack.is_empty(),
+                owner.source.clone(),
+            )
+        });
+        all
     }
+}
+
+/// The named local volume or the host path behind a mount.
+fn item(mount: &MountPoint, volume: Option<&Volume>) -> Option<String> {
+    let path = |text: &String| {
+        let clean = PathBuf::from_iter(Path::new(text).components());
+        clean.is_absolute().then(|| clean.display().to_string())
+    };
+    if mount.kind == MountType::Bind {
+        return path(&mount.source);
+    }
+    let volume =
+        volume.filter(|volume| mount.kind == MountType::Volume && !volume.labels.contains_key(ANONYMOUS))?;
+    if VolumeStorage::of(&volume.driver, volume.options.keys()) == VolumeStorage::Local {
+        return Some(volume.name.clone());
+    }
+    let is_bind = volume
+        .options
+        .get("o")?
+        .split(',')
+        .any(|flag| matches!(flag, "bind" | "rbind"));
+    path(
+        volume
+            .options
+            .get("device")
+            .filter(|_| is_bind && volume.driver == "local")?,
+    )
+}
+
+fn owner(container: &ContainerSummary) -> Owner {
+    // Compose renames a container while it replaces it.
+    let (source, repository) =
+        match ["project", "service", "container-number"].map(|key| compose(container, key)) {
+            [Some(project), Some(service), Some(number)] => (
+                format!("{project}-{service}-{number}"),
+                format!("compose/{project}/{service}"),
+            ),
+            _ => (
+                name(container).to_owned(),
+                format!("containers/{}", name(container)),
+            ),
+        };
+    Owner {
+        name: name(container).into(),
+        stack: compose(container, "project").unwrap_or_default().into(),
+        source,
+        repository,
+        labels: container.labels.clone(),
+        container: (container.state == "running").then(|| container.id.clone()),
+        ..Owner::default()
+    }
+}
+
+/// The containers that shared data connects with `first`. One without the label must be in the same project, so that a visiting
+/// tool does not add its own volumes. A label reaches others only through volumes.
+fn group<'a>(first: &'a Member<'a>, all: impl Iterator<Item = &'a Member<'a>>) -> Vec<&'a Member<'a>> {
+    let is_related = |other: &&Member<'_>| {
+        let in_project = !first.owner.stack.is_empty() && other.owner.stack == first.owner.stack;
+        other.container.id != first.container.id && (in_project || is_labelled(other.container))
+    };
+    let has_label = is_labelled(first.container);
+    let links = move |member: &'a Member<'a>| {
+        let items = member.owner.mounts.iter().map(|mount| &mount.item);
+        items.filter(move |item| !(has_label && item.starts_with('/')))
+    };
+    let mut others: Vec<_> = all.filter(is_related).collect();
+    let (mut group, mut items) = (vec![first], BTreeSet::from_iter(links(first)));
+    while let Some(index) = others
+        .iter()
+        .position(|other| links(other).any(|item| items.contains(item)))
+    {
+        let member = others.remove(index);
+        items.extend(links(member));
+        group.push(member);
+    }
+    group
 }

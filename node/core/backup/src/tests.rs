@@ -1,4 +1,6 @@
-use crate::wanted::{Wanted, merge};
+use crate::scope::Scope;
+use crate::sets::Set;
+use crate::wanted::Wanted;
 use crate::{approval, containers, records, retention, status, target, timing};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::*;
@@ -37,7 +39,7 @@ fn container(line: &str) -> ContainerSummary {
                 },
                 name: word.into(),
                 source: word.into(),
-                destination: word.into(),
+                destination: format!("/{}", word.trim_start_matches('/')),
                 rw: true,
                 ..Default::default()
             }),
@@ -47,14 +49,20 @@ fn container(line: &str) -> ContainerSummary {
 }
 
 fn wanted(node: &str, lines: &[&str]) -> Vec<Wanted> {
+    Scope::default().wanted(&sets(node, lines))
+}
+
+pub(crate) fn sets(node: &str, lines: &[&str]) -> Vec<Set> {
     let host = containers::Host {
         node_id: node,
         node,
         containers: &lines.iter().map(|line| container(line)).collect::<Vec<_>>(),
-        local_volumes: &["a", "b", "x"].map(String::from).into(),
-        is_system_path: |path| path == "/dev",
+        volumes: &["a", "b", "x"].map(|name| shoal_api_types::volume::Volume {
+            name: name.into(),
+            ..Default::default()
+        }),
     };
-    merge(host.wanted())
+    host.sets()
 }
 
 fn snapshot(seconds: i64) -> StoredSnapshot {
@@ -235,7 +243,8 @@ fn a_label_covers_the_containers_that_share_volumes() {
     let [only] = &all[..] else { panic!("{all:?}") };
     assert_eq!([&only.name, &only.repository], ["p-db-1", "compose/p/db"]);
     assert_eq!(only.subject.volumes, ["a", "b"]);
-    assert_eq!(only.subject.skipped.len(), 2);
+    assert_eq!(only.subject.folders, ["/srv"]);
+    assert_eq!(only.subject.skipped.len(), 1);
     for name in ["p-db-1", "t/p-db-1", "bridge", "p", "db"] {
         assert_eq!(records::select(&[only.source()], name).len(), 1, "{name}");
     }
@@ -245,7 +254,7 @@ fn a_label_covers_the_containers_that_share_volumes() {
     );
     assert_eq!(odd[0].repository, "containers/db");
     for line in [
-        "db shoal.backup=t /srv",
+        "db shoal.backup=t /dev",
         "db shoal.backup=t shoal.backup.keep=0 a",
     ] {
         assert_eq!(

@@ -1,13 +1,16 @@
-//! The backups that labels ask for. They are derived again for each job, and never stored.
+//! One backup that a label or a default target asks for. It is derived again for each job, and never stored.
 
+use crate::records::contents;
+use crate::sets::{Owner, Set, below, describe};
 use crate::target::CLUSTER;
 use shoal_api_types::backup::{
-    BackupJob, DumpCommand, FailureKind, JobError, Secret, Source, SourceKind, Subject,
+    BackupJob, DumpCommand, FailureKind, JobError, Secret, Source, SourceKind, Subject, lacks_tag,
+    snapshot_entry,
 };
-use shoal_api_types::labels::{BACKUP, BACKUP_SCHEDULE_DEFAULT, BackupOptions, Retention, allows_partial};
+use shoal_api_types::labels::{BACKUP_SCHEDULE_DEFAULT, BackupOptions, Retention, allows_partial, saves_all};
 use shoal_api_types::transfer::VolumeIdentity;
 use shoal_node_core_schedule::cron::Schedule;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,38 +26,48 @@ pub struct Wanted {
     pub container: Option<String>,
     /// The owner has not run yet, or the place of its data is unknown.
     pub lacks_data: bool,
-    /// Volumes that its services name, and that are not local volumes with data.
+    /// Volumes and host paths that its services name, and that the node does not have.
     pub absent: Vec<String>,
+    /// For the user, after a backup.
+    pub notes: Vec<String>,
+    /// Locations inside its volumes and folders.
+    pub(crate) exclude: Vec<String>,
+    /// Describes the data of its set that the snapshot will not have, apart from what is excluded.
+    pub(crate) lacks: Vec<String>,
     dump: Option<Secret>,
     max_freeze: Duration,
+    saves_all: bool,
     invalid: Option<String>,
 }
 
 impl Wanted {
-    /// `None` without the label `shoal.backup`.
-    pub fn new(
-        name: String,
-        repository: String,
-        subject: Subject,
-        labels: &BTreeMap<String, String>,
-    ) -> Option<Self> {
+    /// With all data of the set that is not excluded.
+    pub(crate) fn new(set: &Set, owner: &Owner, target: &str, labels: &BTreeMap<String, String>) -> Self {
         let mut wanted = Self {
-            name,
-            target: labels.get(BACKUP)?.clone(),
-            repository,
+            name: owner.source.clone(),
+            target: target.into(),
+            repository: owner.repository.clone(),
             subject: Subject {
+                owner: owner.name.clone(),
+                slot: owner.slot,
+                stack: owner.stack.clone(),
                 schedule: BACKUP_SCHEDULE_DEFAULT.into(),
                 timezone: "UTC".into(),
                 allows_partial: allows_partial(labels),
-                ..subject
+                ..set.valued()
             },
+            container: owner.container.clone(),
+            lacks_data: set.lacks_data,
+            absent: set.absent.clone(),
             ..Self::default()
         };
-        wanted.invalid = BackupOptions::of(labels)
-            .transpose()?
-            .and_then(|options| wanted.apply(options))
-            .err();
-        Some(wanted)
+        wanted
+            .absent
+            .retain(|item| !wanted.subject.excluded.contains(item));
+        let apply = |options| wanted.apply(options, saves_all(labels));
+        let applied = BackupOptions::of(labels).and_then(|options| options.map_or(Ok(()), apply));
+        wanted.invalid = applied.err();
+        wanted
     }
 
     /// The cluster's state, which every target gets.
@@ -73,18 +86,18 @@ impl Wanted {
         }
     }
 
-    fn apply(&mut self, options: BackupOptions<'_>) -> Result<(), String> {
+    fn apply(&mut self, options: BackupOptions<'_>, saves_all: bool) -> Result<(), String> {
         Schedule::of_backup(options.schedule, options.timezone)?;
         self.keep = options.keep;
+        self.saves_all = saves_all;
         self.max_freeze = options.max_freeze;
         self.dump = options.dump.map(|command| Secret(command.into()));
         self.subject.schedule = options.schedule.into();
         self.subject.timezone = options.timezone.into();
         self.subject.keep = options.keep.to_string();
-        self.subject.dump = options.dump.is_some();
-        if self.subject.dump {
-            self.subject.skipped.clear();
-        }
+        let has_files = saves_all && (self.lacks_data || contents(&self.subject).next().is_some());
+        self.subject.dump = options.dump.is_some() && !has_files;
+        self.subject.adds_dump = options.dump.is_some() && has_files;
         Ok(())
     }
 
@@ -116,8 +129,8 @@ impl Wanted {
     pub fn job(&self, source: &Source) -> Result<BackupJob, JobError> {
         let Subject {
             owner,
-            volumes,
             skipped,
+            adds_dump,
             ..
         } = &self.subject;
         if let Some(why) = &self.invalid {
@@ -134,24 +147,37 @@ impl Wanted {
         {
             return Err(JobError::new(
                 FailureKind::Discontinued,
-                format!("volume {name} is missing"),
+                format!("{} is missing", describe(name)),
             ));
         }
+        let excluded: BTreeSet<_> = self.subject.excluded.iter().chain(&self.exclude).collect();
+        let mut lacks = self.lacks.clone();
+        lacks.extend(
+            excluded
+                .iter()
+                .map(|location| format!("excluded {}", describe(location))),
+        );
         let dump = match (self.dump.clone(), self.container.clone()) {
             (Some(command), Some(container)) => Some(DumpCommand { container, command }),
+            // The files of a stopped database are complete.
+            (Some(_), None) if *adds_dump && excluded.is_empty() => {
+                lacks.push("the dump".into());
+                None
+            }
             (Some(_), None) => {
                 return Err(JobError::new(
                     FailureKind::Dump,
                     format!("could not run the dump command: {owner} is not running"),
                 ));
             }
-            (None, _) if volumes.is_empty() => {
+            (None, _) if contents(&self.subject).next().is_none() => {
                 let only: String = skipped
                     .iter()
                     .map(|mount| format!("; {mount} is not backed up"))
                     .collect();
-                let why =
-                    format!("{owner} has no named local volume{only}: mount one, or set shoal.backup.dump");
+                let why = format!(
+                    "{owner} has no named local volume or host folder to save{only}: mount one, or set shoal.backup.dump"
+                );
                 return Err(JobError::new(FailureKind::Config, why));
             }
             (None, _) => None,
@@ -160,56 +186,42 @@ impl Wanted {
             let id = source.identities.get(name)?.clone();
             Some(VolumeIdentity { id, filled: false })
         };
+        let in_snapshot = |location: &String| {
+            let inside = |top: &String| Some(format!("{}/{}", snapshot_entry(top), below(location, top)?));
+            contents(&self.subject).find_map(inside)
+        };
         Ok(BackupJob {
             host: source.name.clone(),
-            tags: Vec::new(),
-            volumes: volumes
-                .iter()
+            tags: lacks.iter().map(|what| lacks_tag(what)).collect(),
+            exclude: self.exclude.iter().filter_map(in_snapshot).collect(),
+            adds_dump: *adds_dump,
+            volumes: contents(&self.subject)
                 .map(|name| (name.clone(), previous(name)))
                 .collect(),
             dump,
+            counts: source.required_counts(),
             max_freeze_ms: self.max_freeze.as_millis() as u64,
         })
+    }
+
+    /// Takes the place of a duplicate, and returns whether `other` is one.
+    pub(crate) fn absorbs(&mut self, other: &Self) -> bool {
+        let is_duplicate = self.duplicates(other);
+        if is_duplicate {
+            self.max_freeze = self.max_freeze.max(other.max_freeze);
+        }
+        is_duplicate
     }
 
     /// Whether both are members of one group, with the same labels.
     fn duplicates(&self, other: &Self) -> bool {
         let (a, b) = (&self.subject, &other.subject);
-        !a.volumes.is_empty()
+        contents(a).next().is_some()
+            && (a.folders == b.folders || !(a.volumes.is_empty() || other.saves_all))
             && [self, other].iter().all(|wanted| wanted.dump.is_none() && wanted.invalid.is_none())
             && (&a.volumes, &a.node_id, &a.members) == (&b.volumes, &b.node_id, &b.members)
             && (&self.target, &a.schedule, &a.timezone, &a.keep) == (&other.target, &b.schedule, &b.timezone, &b.keep)
             // Replicas with a copy each look alike until they have nodes.
             && (!self.lacks_data || a.owner != b.owner)
     }
-}
-
-/// Backs up a group once, under its first name. Members whose labels differ keep their own backups.
-pub fn merge(mut all: Vec<Wanted>) -> Vec<Wanted> {
-    all.sort_by(|a, b| {
-        (&a.repository, a.subject.slot, &a.name).cmp(&(&b.repository, b.subject.slot, &b.name))
-    });
-    let mut merged: Vec<Wanted> = Vec::new();
-    for wanted in all {
-        match merged.iter_mut().find(|first| first.duplicates(&wanted)) {
-            Some(first) => first.max_freeze = first.max_freeze.max(wanted.max_freeze),
-            None => merged.push(wanted),
-        }
-    }
-    // A dump covers only its owner's data.
-    let covered: Vec<_> = merged
-        .iter()
-        .flat_map(|wanted| match wanted.subject.dump {
-            true => std::slice::from_ref(&wanted.subject.owner),
-            false => &wanted.subject.members,
-        })
-        .cloned()
-        .collect();
-    for Wanted { subject, .. } in &mut merged {
-        let others = subject.members.iter().filter(|member| !covered.contains(member));
-        subject
-            .skipped
-            .extend(others.map(|member| format!("the volumes of {member}")));
-    }
-    merged
 }

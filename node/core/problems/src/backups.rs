@@ -6,7 +6,7 @@ use shoal_api_types::backup::{
     Failure, FailureKind, JobError, PauseReason, Source, SourceKind, SourceStatus,
 };
 use shoal_api_types::durations::human;
-use shoal_api_types::labels::{BACKUP, check_target_name};
+use shoal_api_types::labels::{BACKUP, backup_targets, check_target_name};
 use shoal_api_types::problems::{Problem, ProblemKind};
 use shoal_node_core_access::stack_of;
 use shoal_raft_objects::{BackupSource, BackupTarget, Time};
@@ -25,14 +25,17 @@ pub struct Backups {
     pub unfit_nodes: BTreeMap<String, JobError>,
 }
 
-/// The problem of a label that names `target`, should that not exist. A worker does not know the targets, so it reports
-/// this for each labelled container, and [`Backups::refutes`] decides.
-pub(crate) fn if_unknown(target: &str, object: Problem) -> Problem {
-    let found = Problem {
-        hint: "shoal backup target ls".into(),
-        ..BACKUP_TARGET_UNKNOWN.because(unknown_reason(target))
+/// The problems of the label `shoal.backup`, should its targets not exist. A worker does not know the targets, so it reports
+/// these for each labelled container, and [`Backups::refutes`] decides.
+pub(crate) fn if_unknown(targets: &str, object: Problem) -> Vec<Problem> {
+    let of_target = |target: &str| {
+        let found = Problem {
+            hint: "shoal backup target ls".into(),
+            ..BACKUP_TARGET_UNKNOWN.because(unknown_reason(target))
+        };
+        of_object(&object, "backup-target", found)
     };
-    of_object(&object, "backup-target", found)
+    backup_targets(targets).into_iter().map(of_target).collect()
 }
 
 fn unknown_reason(target: &str) -> String {
@@ -61,6 +64,21 @@ impl Backups {
         Some(host::on_node(host::about("backups", found), id, name))
     }
 
+    /// Advice: the shorter retentions that await an admin.
+    pub(crate) fn held_retentions(&self, state: Option<&State>) -> Vec<Problem> {
+        let advise = |source: &Source| {
+            let found = crate::history::shorter_keep(source)?;
+            Some(Problem {
+                source: shoal_api_types::problems::CLUSTER_SOURCE.into(),
+                ..of_object(&object(source, state), "keep", found)
+            })
+        };
+        self.sources
+            .iter()
+            .filter_map(|record| advise(&record.source))
+            .collect()
+    }
+
     /// `state` is `None` on a single host.
     pub(crate) fn problems(&self, state: Option<&State>, wall: Time) -> Vec<Problem> {
         let now = timestamp(wall.0).unwrap_or_default();
@@ -85,6 +103,7 @@ impl Backups {
                     "retention",
                     source.retention_failure.as_ref().map(failed_retention),
                 ),
+                ("size", crate::history::shrunk(source)),
                 ("partial", partial(source)),
             ];
             all.extend(
@@ -95,7 +114,7 @@ impl Backups {
         }
         for service in state.iter().flat_map(|state| state.services().iter()) {
             let label = |key: &str| service.spec.labels.get(key).map(String::as_str);
-            all.extend(label(BACKUP).map(|target| {
+            all.extend(label(BACKUP).into_iter().flat_map(|target| {
                 let object = Problem {
                     id: format!("service/{}", service.id),
                     kind: ProblemKind::Service,
@@ -176,7 +195,7 @@ fn last_run(status: &SourceStatus, now: i64) -> Option<Problem> {
         });
     } else if source.awaits_restore {
         return Some(Problem {
-            hint: format!("shoal backup restore {name}"),
+            hint: format!("shoal data restore {name}"),
             ..BACKUP_NOT_RESTORED.because(format!(
                 "the data of {name} was not restored from {target}; {last}"
             ))
@@ -198,16 +217,14 @@ fn last_run(status: &SourceStatus, now: i64) -> Option<Problem> {
             RESTIC_MISSING,
             "shoal backup target ls names the nodes that need restic".into(),
         ),
-        FailureKind::Damaged => (BACKUP_DAMAGED, format!("shoal backup check {name}")),
+        FailureKind::Damaged => (BACKUP_DAMAGED, format!("shoal backup repair {name}")),
         FailureKind::Credentials => (
             BACKUP_FAILED,
             format!("shoal backup target update --credentials-file FILE {target}"),
         ),
         FailureKind::Discontinued => (
             BACKUP_FAILED,
-            format!(
-                "shoal backup restore {name}, or to accept the new data: shoal backup run --reset {name}"
-            ),
+            format!("shoal data restore {name}, or to accept the new data: shoal backup run --reset {name}"),
         ),
         _ => (BACKUP_FAILED, run),
     };
@@ -217,15 +234,15 @@ fn last_run(status: &SourceStatus, now: i64) -> Option<Problem> {
 
 fn failed_check(source: &Source, failure: &Failure) -> Problem {
     let Source { name, target, .. } = source;
-    let code = match failure.kind {
-        FailureKind::Damaged => BACKUP_DAMAGED,
-        _ => BACKUP_CHECK_FAILED,
+    let (code, command) = match failure.kind {
+        FailureKind::Damaged => (BACKUP_DAMAGED, "repair"),
+        _ => (BACKUP_CHECK_FAILED, "check --read-all"),
     };
     let reason = format!("the check of {name} at {target} failed: {}", cause(failure.kind));
     failed(
         code.because(reason),
         failure,
-        format!("shoal backup check --read-all {name}"),
+        format!("shoal backup {command} {name}"),
     )
 }
 
@@ -240,6 +257,14 @@ fn partial(Source { subject, .. }: &Source) -> Option<Problem> {
         SourceKind::Cluster => (
             "its backup lacks images that no registry has",
             "build or load them again, then: shoal backup run cluster",
+        ),
+        _ if subject.dump => (
+            "its backup is only a dump, but it has several writable mounts",
+            "save the files too with the label shoal.backup.scope=all, or accept this with shoal.volumes.allow-partial=true",
+        ),
+        _ if subject.skipped.iter().any(|mount| mount.starts_with("host path")) => (
+            "its backup leaves out a host path",
+            "save it with the label shoal.backup.scope=all, or accept this with shoal.volumes.allow-partial=true",
         ),
         _ => ("its backup leaves out a writable mount", PARTIAL_HINT),
     };

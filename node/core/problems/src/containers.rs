@@ -60,7 +60,7 @@ impl Container<'_> {
     }
 
     /// For a container with the label `shoal.backup`. The list drops the problem if the target exists.
-    pub fn backup_target(&self, target: &str) -> Problem {
+    pub fn backup_target(&self, target: &str) -> Vec<Problem> {
         crate::backups::if_unknown(target, self.object())
     }
 

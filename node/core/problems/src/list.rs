@@ -5,6 +5,7 @@ use crate::codes::{BACKUP_TARGET_UNKNOWN, WEBHOOK_FAILING};
 use crate::replicas::Context;
 use crate::unsaved::FAILURES_MAX;
 use crate::{advice, host, ingress, nodes, routes, standbys};
+use shoal_api_types::backup::Subject;
 use shoal_api_types::problems::{CLUSTER_SOURCE, NodeReport, Problem, ProblemKind, ProblemList, Unchecked};
 use shoal_node_core_cluster::{http, standby};
 use shoal_raft_objects::{NodeId, Now, Webhook};
@@ -62,6 +63,19 @@ pub fn list(input: &Input<'_>) -> ProblemList {
             .extend(advice::of_managers(state, voters.len()).filter(|_| input.has_leader));
         list.advice.extend(standbys::advice(state));
     }
+    list.advice.extend(
+        input
+            .backups
+            .into_iter()
+            .flat_map(|backups| backups.held_retentions(state)),
+    );
+    if let Some(backups) = input.backups {
+        list.advice.extend(crate::unprotected::advice(
+            backups,
+            state,
+            data_of_containers(input),
+        ));
+    }
     let responding = input
         .nodes
         .iter()
@@ -103,7 +117,7 @@ pub fn list(input: &Input<'_>) -> ProblemList {
         source: CLUSTER_SOURCE.into(),
         reason: reason.into(),
     }));
-    for found in &mut list.problems {
+    for found in list.problems.iter_mut().chain(&mut list.advice) {
         for text in [
             &mut found.reason,
             &mut found.detail,
@@ -167,6 +181,19 @@ fn of_nodes(input: &Input<'_>) -> ProblemList {
         list.unchecked.push(Unchecked { source, reason });
     }
     list
+}
+
+fn data_of_containers(input: &Input<'_>) -> Vec<Subject> {
+    let mut all = Vec::new();
+    for (id, _, response) in input.nodes {
+        if let Response::Report(report) = response {
+            all.extend(report.data.iter().map(|data| Subject {
+                node_id: id.clone(),
+                ..data.clone()
+            }));
+        }
+    }
+    all
 }
 
 fn of_state(input: &Input<'_>) -> Vec<Problem> {

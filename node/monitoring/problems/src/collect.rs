@@ -27,6 +27,7 @@ impl ProblemService {
         let mut report = NodeReport {
             status: self.monitor.status().await?,
             proxy: self.ingress.findings(),
+            data: self.backups.own_data().await.unwrap_or_default(),
             ..NodeReport::default()
         };
         report
@@ -74,9 +75,11 @@ impl ProblemService {
                     .problems
                     .extend(conflict.map(|reason| container.second_server(reason)));
                 let target = config.labels.get(BACKUP);
-                report
-                    .problems
-                    .extend(target.map(|target| container.backup_target(target)));
+                report.problems.extend(
+                    target
+                        .into_iter()
+                        .flat_map(|target| container.backup_target(target)),
+                );
             }
         }
         Ok(report)

@@ -4,7 +4,7 @@ use crate::error::{Result, failed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
-use shoal_api_types::backup::{CLUSTER_REPOSITORY, Repository, Source, StoredSnapshot};
+use shoal_api_types::backup::{CLUSTER_REPOSITORY, Policy, Repository, Source, StoredSnapshot};
 use shoal_node_drivers_restic::Session;
 
 pub(super) const CATALOG_FILE: &str = "catalog.json";
@@ -17,6 +17,8 @@ pub(super) const IMAGE_HOST: &str = "image";
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Catalog {
     pub target: String,
+    /// Set for a default target. A single host has no other record of it.
+    pub default: Option<Policy>,
     pub has_swarm: bool,
     pub sources: Vec<Source>,
     /// Also those that could not be saved.

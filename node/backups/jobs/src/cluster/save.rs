@@ -70,7 +70,13 @@ impl Jobs {
         }
         let mut tags: Vec<String> = images.iter().map(ImageUse::tag).collect();
         tags.dedup();
+        let targets = self
+            .swarm
+            .known::<shoal_raft_objects::BackupTarget>()
+            .unwrap_or_default();
+        let default = targets.iter().find(|own| own.name == target && own.default);
         let catalog = Catalog {
+            default: default.map(|own| own.policy.clone()),
             target: target.to_owned(),
             has_swarm,
             sources,

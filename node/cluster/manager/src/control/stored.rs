@@ -16,6 +16,10 @@ pub trait Stored: Row + Send + Sync {
     /// The level that all managers need, and the request that is refused without it.
     const FEATURE: (FeatureLevel, &str);
     fn table(state: &State) -> &Table<Self>;
+    /// The same for this object, whose settings may need more.
+    fn feature(&self) -> (FeatureLevel, &'static str) {
+        Self::FEATURE
+    }
 }
 
 impl Stored for Webhook {
@@ -29,6 +33,13 @@ impl Stored for BackupTarget {
     const FEATURE: (FeatureLevel, &str) = (FeatureLevel::V7, "adding a backup target");
     fn table(state: &State) -> &Table<Self> {
         state.backup_targets()
+    }
+
+    fn feature(&self) -> (FeatureLevel, &'static str) {
+        match self.default {
+            true => (FeatureLevel::V8, "a default backup target"),
+            false => Self::FEATURE,
+        }
     }
 }
 
@@ -45,11 +56,12 @@ impl Control {
         &self,
         change: &(dyn Fn(&mut Vec<T>) -> Result<()> + Sync),
     ) -> Result<()> {
-        let (ledger, (level, feature)) = (&self.manager.ledger, T::FEATURE);
+        let ledger = &self.manager.ledger;
         'attempts: loop {
             let state = ledger.current().await?;
             let mut changed: Vec<_> = T::table(&state).iter().map(|old| T::clone(old)).collect();
             change(&mut changed)?;
+            let (level, feature) = changed.iter().map(T::feature).max().unwrap_or(T::FEATURE);
             let writes = difference(&state, changed);
             let required = state.cluster().ok_or_else(error::not_ready)?.required_levels;
             if !writes.is_empty() && required.managers < level {

@@ -135,8 +135,8 @@ impl<T: HostStored> HostFile<T> {
 
     fn copy_into(&self, cluster: &mut Cluster, restored: &State) -> Vec<Write> {
         let (cached, table) = (self.cached.borrow(), T::table(restored));
-        if !cached.is_empty() {
-            cluster.required_levels.managers = cluster.required_levels.managers.max(T::FEATURE.0);
+        for own in cached.iter() {
+            cluster.required_levels.managers = cluster.required_levels.managers.max(own.feature().0);
         }
         let new = cached
             .iter()

@@ -34,15 +34,21 @@ pub(super) fn data(state: &State) -> Checked {
             .filter(|status| status.source.active)
             .map(|status| &status.source.subject);
         subjects.any(|subject| {
-            (subject.node_id == record.node_id && subject.volumes.contains(&record.name))
+            let mut known = subject
+                .volumes
+                .iter()
+                .chain(&subject.folders)
+                .chain(&subject.excluded);
+            (subject.node_id == record.node_id
+                && known.any(|top| std::path::Path::new(&record.name).starts_with(top)))
                 || (subject.dump && record.last_user == format!("{}.{}", subject.owner, subject.slot))
         })
     };
-    let used = state
-        .volumes
-        .as_ref()?
-        .iter()
-        .filter(|record| services.iter().any(|service| is_data_of(&service.spec, record)));
+    let used = state.volumes.as_ref()?.iter().filter(|record| {
+        services.iter().any(|service| {
+            is_data_of(&service.spec, record) && !shoal_api_types::labels::is_disposable(&service.spec.labels)
+        })
+    });
     let (paths, volumes): (Vec<_>, Vec<_>) = used
         .filter(|record| !is_saved(record))
         .map(|record| format!("{} of {}", record.name, record.last_user))
@@ -58,12 +64,12 @@ pub(super) fn data(state: &State) -> Checked {
         advise(
             "these volumes have no backups",
             volumes.iter(),
-            "give each service the label shoal.backup=TARGET",
+            "run `shoal backup target update --default TARGET`, or give each service the label shoal.backup=TARGET",
         ),
         advise(
             "these host paths have no backups",
             paths.iter(),
-            "keep the data in volumes, or back it up with another tool",
+            "give each service the labels shoal.backup=TARGET and shoal.backup.scope=all",
         ),
         select(
             state,

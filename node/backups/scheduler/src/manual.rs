@@ -1,0 +1,73 @@
+//! `shoal backup run`.
+
+use crate::backup::Run;
+use crate::progress::{Messages, Progress};
+use crate::store::select;
+use crate::{Scheduler, now};
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::backup::{RunBackups, Source, SourceKind};
+use shoal_node_core_backup::records::is_same;
+use shoal_node_core_backup::wanted::Wanted;
+use shoal_node_core_backup::{approval, runs};
+
+impl Scheduler {
+    pub(crate) async fn run_now(&self, RunBackups { names, reset }: RunBackups) -> Result<Messages> {
+        if reset && names.is_empty() {
+            return Err(Error::invalid("--reset needs the name of a service or container"));
+        }
+        let wanted = self.discover().await?;
+        let mut all = self.stored_sources().await?;
+        all.retain(|source| source.active);
+        // A label that names an unknown target has no source, and must fail rather than be skipped.
+        let unknown = wanted
+            .iter()
+            .filter(|wanted| all.iter().all(|source| source.target != wanted.target));
+        let unknown: Vec<_> = unknown.map(Wanted::source).collect();
+        let selected = select([&all[..], &unknown].concat(), &names)?;
+        let mut waiting: Vec<_> = names
+            .iter()
+            .flat_map(|name| approval::waiting(&all, name))
+            .collect();
+        waiting.retain(|source| !selected.contains(source));
+        let is_state = |source: &Source| source.subject.kind == SourceKind::Cluster;
+        all.retain(|state| is_state(state) && selected.iter().any(|source| source.target == state.target));
+
+        let this = self.clone();
+        Ok(Progress::spawn(move |progress| async move {
+            let (this, progress, selected) = (&this, &progress, &selected);
+            for source in &waiting {
+                progress.report(
+                    &source.name,
+                    format!("WARNING: not backed up: {}", approval::refusal(source)),
+                );
+            }
+            let name = runs::name(now());
+            let reset: &[Source] = if reset { selected } else { &[] };
+            let run = Run {
+                name: &name,
+                reset,
+                progress,
+            };
+            let data: Vec<_> = selected
+                .iter()
+                .filter(|source| !is_state(source))
+                .cloned()
+                .collect();
+            let mut results = this.run_requested(data, run).await?;
+            // The state comes last, so that its catalog has these backups.
+            if selected.iter().any(is_state) || results.iter().any(|(_, result)| result.is_ok()) {
+                results.extend(this.run_all(all, run).await);
+            }
+            progress.conclude("back up", results)?;
+            let mut partial = this.stored_sources().await?;
+            partial.retain(|source| {
+                let is_partial = !source.subject.skipped.is_empty() && !source.subject.allows_partial;
+                is_partial && !is_state(source) && selected.iter().any(|own| is_same(own, source))
+            });
+            Ok(match partial.is_empty() {
+                true => "Backup complete".into(),
+                false => "Backup complete, except for the data named above: see `shoal status`".into(),
+            })
+        }))
+    }
+}

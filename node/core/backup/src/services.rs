@@ -1,0 +1,102 @@
+//! The data sets of services.
+
+use crate::sets::{Mount, Owner, Set};
+use shoal_api_types::backup::{SourceKind, Subject};
+use shoal_api_types::event::STACK;
+use shoal_node_core_cluster::data::{self, DataPolicy, DataSet};
+use shoal_node_core_cluster::volumes::restore::Restore;
+use shoal_raft_objects::{Task, TaskState};
+use shoal_raft_store::State;
+
+/// Those that an existing service has.
+pub fn sets(state: &State) -> Vec<Set> {
+    let all = data::sets(state).into_iter().filter(|data| !data.removed);
+    all.map(|data| set(state, &data)).collect()
+}
+
+pub fn set(state: &State, data: &DataSet) -> Set {
+    let task = data
+        .policies
+        .iter()
+        .find_map(|policy| running(state, data, policy));
+    // A dump needs no volume.
+    let node = data.node.as_ref().or(task.map(|task| &task.node_id));
+    let node = node.and_then(|id| state.node(id));
+    let mut members: Vec<String> = data.members.iter().map(|(service, _)| service.clone()).collect();
+    members.dedup();
+    let mut set = Set {
+        name: data.name(),
+        stack: data.stack.clone(),
+        kind: SourceKind::Service,
+        node_id: node.map(|node| node.id.to_string()).unwrap_or_default(),
+        node: node.map_or("", |node| node.display_name()).to_owned(),
+        members,
+        volumes: data.volumes.clone(),
+        folders: data.folders.clone(),
+        uncovered: data.uncovered.clone(),
+        absent: data.missing.clone(),
+        lacks_data: false,
+        owners: data
+            .policies
+            .iter()
+            .map(|policy| owner(state, data, policy))
+            .collect(),
+    };
+    if let Some((node, first)) = node.zip(data.policies.iter().find(|policy| !policy.removed)) {
+        let subject = Subject {
+            owner: first.service.clone(),
+            slot: first.slot,
+            ..set.valued()
+        };
+        let named = Restore::new(state, &subject, &[]).mounted(node).into_iter();
+        set.absent
+            .extend(named.filter(|name| !data.volumes.contains(name) && !data.folders.contains(name)));
+        set.absent.sort();
+        set.absent.dedup();
+    }
+    let is_empty = set.items().next().is_none();
+    set.lacks_data = node.is_none() || (task.is_none() && is_empty && !set.absent.is_empty());
+    set
+}
+
+fn running<'a>(state: &'a State, data: &DataSet, policy: &DataPolicy) -> Option<&'a Task> {
+    let service = state.service_named(&policy.service)?;
+    let mut tasks = state.tasks_of_slot(&service.id, policy.slot).map(|task| &**task);
+    tasks.find(|task| {
+        task.status.state == TaskState::Running && data.node.as_ref().is_none_or(|node| *node == task.node_id)
+    })
+}
+
+fn owner(state: &State, data: &DataSet, policy: &DataPolicy) -> Owner {
+    let name = &policy.service;
+    let service = state.service_named(name);
+    let is_part = |path: &str| {
+        let mounts = service
+            .iter()
+            .flat_map(|service| service.spec.task_template.mounts());
+        let options = mounts.filter(|mount| mount.target == path);
+        options
+            .filter_map(|mount| mount.volume_options.as_ref())
+            .any(|options| !options.subpath.is_empty())
+    };
+    let own = data.mounts.iter().filter(|mount| mount.service == *name);
+    let mounts = own.map(|mount| Mount {
+        item: mount.data.clone(),
+        path: match is_part(&mount.path) {
+            true => String::new(),
+            false => mount.path.clone(),
+        },
+        writes: mount.writes,
+    });
+    let former = policy.removed.then_some(&data.stack);
+    Owner {
+        name: name.clone(),
+        slot: policy.slot,
+        stack: policy.labels.get(STACK).or(former).cloned().unwrap_or_default(),
+        source: format!("{name}.{}", policy.slot),
+        repository: format!("services/{name}"),
+        labels: policy.labels.clone(),
+        container: running(state, data, policy).map(Task::name),
+        mounts: mounts.collect(),
+    }
+}

@@ -1,0 +1,184 @@
+//! A data set as backups see it, whether it belongs to services or to plain containers.
+//!
+//! An *item* is a volume by its name, or a host folder or file by its path. A *location* is an item or a path below it.
+
+use shoal_api_types::backup::{SourceKind, Subject};
+use shoal_api_types::labels::{BACKUP, BACKUP_DUMP, excluded_paths, is_disposable};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Set {
+    pub name: String,
+    pub stack: String,
+    pub kind: SourceKind,
+    pub node_id: String,
+    pub node: String,
+    pub members: Vec<String>,
+    pub volumes: Vec<String>,
+    pub folders: Vec<String>,
+    /// Descriptions of the writable mounts that cannot be saved.
+    pub uncovered: Vec<String>,
+    /// Items that its services name, and that the node does not have.
+    pub absent: Vec<String>,
+    /// It has not run yet, or the place of its data is unknown.
+    pub lacks_data: bool,
+    pub owners: Vec<Owner>,
+}
+
+/// A member, with the labels that apply to the set.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Owner {
+    pub name: String,
+    pub slot: u64,
+    pub stack: String,
+    /// The name and the repository of its backups.
+    pub source: String,
+    pub repository: String,
+    pub labels: BTreeMap<String, String>,
+    /// Set while it runs.
+    pub container: Option<String>,
+    pub mounts: Vec<Mount>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Mount {
+    pub item: String,
+    /// In the container. Empty if only a part of the item is mounted.
+    pub path: String,
+    pub writes: bool,
+}
+
+/// The rest of `path`, if that is `top` or below it.
+pub(crate) fn below<'a>(path: &'a str, top: &str) -> Option<&'a str> {
+    let rest = Path::new(path).strip_prefix(top).ok()?.to_str();
+    rest.filter(|_| !top.is_empty())
+}
+
+pub(crate) fn describe(location: &str) -> String {
+    match location.starts_with('/') {
+        true => format!("host path {location}"),
+        false => format!("volume {location}"),
+    }
+}
+
+impl Owner {
+    /// A backup label wins, because protection ends only when someone ends it.
+    pub(crate) fn is_disposable(&self) -> bool {
+        is_disposable(&self.labels) && !self.labels.contains_key(BACKUP)
+    }
+
+    fn excludes(&self, path: &str) -> bool {
+        excluded_paths(&self.labels).any(|top| below(path, top).is_some())
+    }
+
+    /// The location of a path in its container, if that is inside a mount.
+    fn locate(&self, path: &str) -> Option<String> {
+        let all = self.mounts.iter();
+        let all = all.filter_map(|mount| Some((&mount.item, below(path, &mount.path)?)));
+        let (item, rest) = all.min_by_key(|(_, rest)| rest.len())?;
+        (!rest.is_empty()).then(|| format!("{item}/{rest}"))
+    }
+}
+
+impl Set {
+    pub(crate) fn items(&self) -> impl Iterator<Item = &String> {
+        self.volumes.iter().chain(&self.folders)
+    }
+
+    /// Whether the user wants none of it saved.
+    pub fn is_disposable(&self) -> bool {
+        let (valued, excluded) = (self.valued(), self.excluded());
+        valued.volumes.is_empty()
+            && valued.folders.is_empty()
+            && valued.skipped.is_empty()
+            && (!excluded.is_empty() || self.owners.iter().any(Owner::is_disposable))
+    }
+
+    /// The data that a whole backup has, and as `skipped` what it cannot have.
+    pub fn valued(&self) -> Subject {
+        let excluded = self.excluded();
+        let others = |all: &[String]| {
+            all.iter()
+                .filter(|item| !excluded.contains(*item))
+                .cloned()
+                .collect()
+        };
+        let is_valued = |mount: &&String| {
+            let path = mount.split_once(" at ").map_or("", |(_, path)| path);
+            let owners = || self.owners.iter();
+            !(owners().all(Owner::is_disposable) || owners().any(|owner| owner.excludes(path)))
+        };
+        let named = self.items().chain(&self.absent);
+        Subject {
+            kind: self.kind,
+            owner: self.name.clone(),
+            members: self.members.clone(),
+            stack: self.stack.clone(),
+            node_id: self.node_id.clone(),
+            node: self.node.clone(),
+            volumes: others(&self.volumes),
+            folders: others(&self.folders),
+            excluded: named.filter(|item| excluded.contains(*item)).cloned().collect(),
+            skipped: self.uncovered.iter().filter(is_valued).cloned().collect(),
+            ..Subject::default()
+        }
+    }
+
+    /// The locations that are left out on purpose. A member that only reads an item does not decide for its writers.
+    pub(crate) fn excluded(&self) -> BTreeSet<String> {
+        let mut all = BTreeSet::new();
+        for item in self.items().chain(&self.absent) {
+            let is_own = |mount: &&Mount| mount.item == *item;
+            let writes = |owner: &Owner| owner.mounts.iter().filter(is_own).map(|mount| mount.writes).max();
+            let most = self.owners.iter().filter_map(writes).max();
+            let users = || self.owners.iter().filter(|owner| writes(owner) == most);
+            let excludes = |owner: &Owner| {
+                let mut mounts = owner.mounts.iter().filter(is_own);
+                most.is_some() && mounts.all(|mount| owner.excludes(&mount.path))
+            };
+            if !self.owners.is_empty() && (users().all(Owner::is_disposable) || users().any(excludes)) {
+                all.insert(item.clone());
+            }
+            for owner in users() {
+                let inside = excluded_paths(&owner.labels).filter_map(|path| owner.locate(path));
+                all.extend(
+                    inside.filter(|location| below(location, item).is_some_and(|rest| !rest.is_empty())),
+                );
+            }
+        }
+        all
+    }
+
+    /// The excluded paths that match no data, as after a typo.
+    pub(crate) fn unmatched(&self) -> Vec<&str> {
+        let mut all = Vec::new();
+        for owner in &self.owners {
+            all.extend(excluded_paths(&owner.labels).filter(|top| {
+                let others = self
+                    .uncovered
+                    .iter()
+                    .filter_map(|mount| Some(mount.split_once(" at ")?.1));
+                let mut paths = owner.mounts.iter().map(|mount| mount.path.as_str()).chain(others);
+                owner.locate(top).is_none() && paths.all(|path| below(path, top).is_none())
+            }));
+        }
+        all
+    }
+
+    /// Describes the data that dumps stand for. That is known only of a member with a single writable mount.
+    pub(crate) fn dumped(&self) -> Vec<String> {
+        let sole = |owner: &Owner| {
+            let own = owner.mounts.iter().filter(|mount| mount.writes);
+            let mut all: BTreeSet<_> = own.map(|mount| describe(&mount.item)).collect();
+            all.extend(self.uncovered.iter().cloned());
+            all.pop_first().filter(|_| all.is_empty())
+        };
+        let dumps = |owner: &&Owner| {
+            [BACKUP, BACKUP_DUMP]
+                .iter()
+                .all(|key| owner.labels.contains_key(*key))
+        };
+        self.owners.iter().filter(dumps).filter_map(sole).collect()
+    }
+}

@@ -1,0 +1,97 @@
+//! Advice on data that has no backup: one entry for each stack. What a label's backup omits is the problem `backup-partial`.
+
+use crate::backups::Backups;
+use crate::codes::DATA_UNPROTECTED;
+use shoal_api_types::backup::{SourceKind, Subject};
+use shoal_api_types::event::STACK;
+use shoal_api_types::labels::is_disposable;
+use shoal_api_types::mount::MountType;
+use shoal_api_types::problems::{CLUSTER_SOURCE, Problem};
+use shoal_node_core_backup::{coverage, services};
+use shoal_raft_objects::ServiceSpec;
+use shoal_raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+
+const NAMES_MAX: usize = 5;
+const DISPOSABLE: &str = "if the data is not needed, set the label shoal.data=disposable";
+
+/// `all` is the data of plain containers.
+pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subject>) -> Vec<Problem> {
+    if let Some(state) = state {
+        all.extend(
+            services::sets(state)
+                .iter()
+                .filter(|set| !set.lacks_data)
+                .map(|set| set.valued()),
+        );
+        all.extend(
+            state
+                .services()
+                .iter()
+                .filter_map(|service| of_global(&service.spec)),
+        );
+    }
+    // By stack, and by whether a target can save it.
+    let mut found: BTreeMap<(&str, bool), BTreeSet<&str>> = BTreeMap::new();
+    for data in &all {
+        let coverage = coverage::of_data(data, backups.sources.iter().map(|record| &record.source));
+        let mut subjects = coverage.sources.iter().map(|source| &source.subject);
+        let is_handled = subjects.any(|own| {
+            (own.dump || !own.allows_partial)
+                && own.members.iter().any(|member| data.members.contains(member))
+        });
+        if !coverage.omitted.is_empty() && !is_handled {
+            let can_be_saved = coverage.omitted.len() > data.skipped.len();
+            found
+                .entry((&data.stack, can_be_saved))
+                .or_default()
+                .insert(&data.owner);
+        }
+    }
+    let advise = |((stack, can_be_saved), names): ((&str, bool), BTreeSet<&str>)| {
+        let mut list = Vec::from_iter(names.iter().copied().take(NAMES_MAX)).join(", ");
+        if names.len() > NAMES_MAX {
+            list += &format!(" and {} others", names.len() - NAMES_MAX);
+        }
+        let (topic, reason, remedy) = match can_be_saved {
+            true => ("backup", format!("data of {list} has no backup"), remedy(backups)),
+            false => (
+                "mounts",
+                format!(
+                    "data of {list} cannot be backed up: it is in an anonymous or external volume, or in a global service"
+                ),
+                "keep it in a named local volume".into(),
+            ),
+        };
+        Problem {
+            id: format!("data/{stack}/{topic}"),
+            name: names.first().copied().unwrap_or_default().into(),
+            stack: stack.into(),
+            source: CLUSTER_SOURCE.into(),
+            hint: format!("{remedy}; {DISPOSABLE}"),
+            ..DATA_UNPROTECTED.because(reason)
+        }
+    };
+    found.into_iter().map(advise).collect()
+}
+
+fn remedy(backups: &Backups) -> String {
+    match backups.targets.first() {
+        None => "shoal backup target add --default --key-file FILE NAME URL".into(),
+        Some(_) if backups.targets.iter().any(|target| target.default) => "shoal data ls".into(),
+        Some(target) => format!("shoal backup target update --default {}", target.name),
+    }
+}
+
+/// A global service has no data sets.
+fn of_global(spec: &ServiceSpec) -> Option<Subject> {
+    let mounts = spec.task_template.mounts();
+    let volumes = mounts.filter(|mount| mount.kind == MountType::Volume && !mount.read_only);
+    (spec.mode.global.is_some() && !is_disposable(&spec.labels)).then(|| Subject {
+        kind: SourceKind::Service,
+        owner: spec.name.clone(),
+        stack: spec.labels.get(STACK).cloned().unwrap_or_default(),
+        skipped: volumes.map(|mount| mount.target.clone()).collect(),
+        ..Subject::default()
+    })
+}
