@@ -51,6 +51,7 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
     target.append_only = stored
         .iter()
         .any(|old| old.name == target.name && old.append_only);
+    (target.default, target.policy) = (state.default.is_some(), state.default.unwrap_or_default());
     scheduler.adopt_target(target, state.sources).await?;
     let sources = scheduler.stored_sources().await?.into_iter();
     let sources = sources
@@ -71,7 +72,7 @@ fn check_host(scheduler: &Scheduler, target: &BackupTarget, is_member: bool) -> 
     match known.iter().find(|old| old.name == target.name) {
         Some(old) if old.key == target.key && old.paused == target.paused => Ok(()),
         _ if is_member => Err(Error::conflict(
-            "this node is already part of a swarm: recover on an empty host, or restore volumes here with `shoal backup restore`",
+            "this node is already part of a swarm: recover on an empty host, or restore volumes here with `shoal data restore`",
         )),
         Some(_) => Err(Error::conflict(format!(
             "this host already has a backup target {0}: recover on an empty host, or first run `shoal backup target rm {0}`",

@@ -69,6 +69,7 @@ fn in_own_repository(source: &Source, now: Timestamp) -> Source {
         repository: source.own_repository(),
         since: now,
         last: None,
+        shrunk: Vec::new(),
         failure: None,
         retention_failure: None,
         check_failure: None,

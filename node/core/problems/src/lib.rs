@@ -11,6 +11,7 @@
 mod advice;
 mod backups;
 mod codes;
+mod history;
 pub mod containers;
 pub mod host;
 mod ingress;
@@ -27,6 +28,7 @@ mod standbys;
 mod tests;
 pub mod tracker;
 pub mod unsaved;
+mod unprotected;
 
 pub use backups::Backups;
 pub use list::{ClusterView, Input, Response, list};
