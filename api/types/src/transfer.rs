@@ -52,6 +52,40 @@ pub struct TransferReport {
     pub reads_manifests: bool,
     /// As a target, the node can start from a standby copy of the volume.
     pub has_standby: bool,
+    /// The volume's id, and those from before its earlier moves.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub origins: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folder: Option<MovedFolder>,
+}
+
+/// A host path on its source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct MovedFolder {
+    pub is_file: bool,
+    /// Without symbolic links.
+    pub real_path: String,
+    /// Equal on two nodes of one host if both see the same files.
+    pub identity: String,
+}
+
+/// How often a volume was backed up. It is stored with the volume, so an earlier image of its disk has a lower count.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupCount {
+    /// Tells the volume from a restored one. An image may predate its id.
+    pub created_at: String,
+    pub count: u64,
+}
+
+/// By volume.
+pub type BackupCounts = BTreeMap<String, BackupCount>;
+
+impl BackupCount {
+    pub fn is_behind(&self, newest: &Self) -> bool {
+        self.created_at == newest.created_at && self.count < newest.count
+    }
 }
 
 /// Tells a volume from a later one of the same name.

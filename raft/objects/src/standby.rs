@@ -141,6 +141,9 @@ pub struct VolumeVersion {
     pub created_at: String,
     /// Counts the points.
     pub sequence: u64,
+    /// The ids that the data had before its last moves. A restored volume has none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub origins: Vec<String>,
 }
 
 impl VolumeVersion {

@@ -225,6 +225,9 @@ pub struct Task {
     /// The versions that a standby has of them. The node refuses the task if its own are older.
     #[serde(skip_serializing_if = "is_default")]
     pub volume_versions: crate::standby::Versions,
+    /// The same for their newest backups.
+    #[serde(skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub backup_counts: shoal_api_types::transfer::BackupCounts,
     /// For jobs: the iteration of the service that it belongs to.
     #[serde(skip_serializing_if = "is_default")]
     pub job_iteration: Option<u64>,

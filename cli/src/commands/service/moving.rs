@@ -57,7 +57,7 @@ pub fn args(c: Command, target: &'static str) -> Command {
 pub fn force() -> Arg {
     switch(
         "force",
-        "Move even if bind mounts or anonymous volumes are left behind, or another service's next task would get an empty volume",
+        "Leave host folders and anonymous volumes behind, and move even if another service's next task would get an empty volume",
     )
 }
 

@@ -12,10 +12,13 @@ use shoal_api_client::{Body, query};
 const HELP: &str = "\
 Moves the volume as `shoal service move` does, but needs no running replica: a job, a service that is scaled to 0
 or a stack that is deployed later finds the data on TARGET. The services that use the volume move with it, and so
-do their other volumes. `shoal volume where NAME` shows the node that has the current copy.
+do their other volumes and host folders. `shoal volume where NAME` shows the node that has the current copy.
+
+A host folder is copied to the same path on TARGET, which must have no other files there. Its original stays.
 
 Examples:
   shoal volume move node1/shop_data node2
+  shoal volume move node1//srv/shop/uploads node2
   shoal volume move --cancel node1/shop_data";
 
 pub fn leaf() -> Leaf {
@@ -42,7 +45,7 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         None => (Method::DELETE, String::new()),
     };
     let parameters = [
-        ("name", name),
+        ("name", name.trim_end_matches('/')),
         ("node", &node),
         ("target", &target),
         ("force", flag(m, "force")),

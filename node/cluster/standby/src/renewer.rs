@@ -1,7 +1,8 @@
-//! `shoal-renewer`: a process that has the standbys renew this node's leases while no daemon runs.
+//! `shoal-renewer`: a process that has the standbys renew this node's leases while the daemon is stopped or hangs.
 //!
-//! The daemon writes a [`Plan`] to its standard input after each change. When that pipe closes it follows the last one, until
-//! the containers have ended, the disk fails or an agent runs again. It has no log: the standby reports its requests.
+//! The daemon writes a [`Plan`] to its standard input after each change, and empty lines in between. While that pipe is silent
+//! or closed it follows the last plan, until the containers have ended, the disk fails or an agent runs again. It has no log: the
+//! standby reports its requests.
 
 use crate::health::{CHECK_INTERVAL, DiskProbe};
 use crate::leases::ATTEMPTS_PER_LEASE;
@@ -18,9 +19,11 @@ use shoal_raft_objects::{Duty, StandbyOrder, TaskId, codec};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 const NAME: &str = "shoal-renewer";
@@ -108,16 +111,19 @@ async fn send_plan(node: &Node, link: &StandbyLink) -> io::Result<()> {
     let mut slot = node.renewer.lock().await;
     slot.take_if(|renewer| !matches!(renewer.process.try_wait(), Ok(None)));
     // An agent that stops drops its leases, although the containers continue.
-    if link.stop.is_cancelled() || slot.as_ref().is_some_and(|renewer| renewer.sent == wanted) {
+    if link.stop.is_cancelled() {
         return Ok(());
     }
-    let mut line = serde_json::to_vec(&Plan {
-        pems: link.read_pems().await?,
-        orders_file: link.orders_file.clone(),
-        tasks_file: link.tasks_file.clone(),
-        volumes: node.config.volumes.directory().to_owned(),
-        containers: wanted.0.clone(),
-    })?;
+    let mut line = Vec::new();
+    if slot.as_ref().is_none_or(|renewer| renewer.sent != wanted) {
+        line = serde_json::to_vec(&Plan {
+            pems: link.read_pems().await?,
+            orders_file: link.orders_file.clone(),
+            tasks_file: link.tasks_file.clone(),
+            volumes: node.config.volumes.directory().to_owned(),
+            containers: wanted.0.clone(),
+        })?;
+    }
     line.push(b'\n');
     let renewer = slot.take().map_or_else(spawn, Ok)?;
     let renewer = slot.insert(renewer);
@@ -149,19 +155,44 @@ pub fn is_invoked() -> bool {
 pub fn run() -> io::Result<()> {
     // Only for `ps`, which would show "exe".
     let _ = std::fs::write("/proc/self/comm", NAME);
-    let lines = io::stdin().lines().map_while(Result::ok);
-    let Some(plan) = lines
-        .filter_map(|line| serde_json::from_str::<Plan>(&line).ok())
-        .last()
-    else {
-        return Ok(());
-    };
+    let (latest, plans) = watch::channel(None);
+    std::thread::Builder::new().spawn(move || {
+        for line in io::stdin().lines().map_while(Result::ok) {
+            let new = serde_json::from_str::<Plan>(&line).ok().map(Arc::new);
+            latest.send_modify(|plan: &mut Option<Arc<Plan>>| *plan = new.or(plan.take()));
+        }
+    })?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let result = runtime.block_on(plan.follow());
+    let result = runtime.block_on(watch_daemon(plans));
     runtime.shutdown_background();
     result
+}
+
+/// `plans` signals each line from the daemon.
+async fn watch_daemon(mut plans: watch::Receiver<Option<Arc<Plan>>>) -> io::Result<()> {
+    loop {
+        let plan = plans.borrow_and_update().clone();
+        let during_hang = async {
+            if let Some(plan) = &plan
+                && let Some(lease) = plan.containers.iter().map(|own| own.lease).min()
+            {
+                sleep(lease / ATTEMPTS_PER_LEASE).await;
+                // Whatever ends it, the daemon may continue.
+                let _ = plan.follow().await;
+            }
+        };
+        let heard = tokio::select! {
+            heard = plans.changed() => heard,
+            () = during_hang => plans.changed().await,
+        };
+        match (heard, plan) {
+            (Ok(()), _) => {}
+            (Err(_), Some(plan)) => return plan.follow().await,
+            (Err(_), None) => return Ok(()),
+        }
+    }
 }
 
 impl Plan {

@@ -61,10 +61,13 @@ impl Context<'_> {
         Some(Problem {
             detail: missing.message,
             hint: missing.command.unwrap_or_default(),
-            ..DATA_MISSING.because(format!(
-                "its data is missing on {}: check first that the disk is mounted",
-                missing.node
-            ))
+            ..DATA_MISSING.because(match missing.is_reverted {
+                true => format!("its data on {} is older than the newest backup", missing.node),
+                false => format!(
+                    "its data is missing on {}: check first that the disk is mounted",
+                    missing.node
+                ),
+            })
         })
     }
 

@@ -25,7 +25,10 @@ mod write;
 
 pub use changes::{Change, Kind, changes};
 pub use error::{Error, Result};
-pub use exact::{Clones, Mirror, Versions, backup, data_bytes, manifest, tracks_mapped_writes};
+pub use exact::{
+    Clones, Mirror, QUIET, QuietFile, QuietFiles, Versions, backup, data_bytes, manifest, quiet_files,
+    tracks_mapped_writes,
+};
 pub use layer::{Whole, exact_layer, layer};
 pub use lower::lower;
 pub use make_directory::make_directory;

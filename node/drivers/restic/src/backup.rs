@@ -1,7 +1,7 @@
 //! New snapshots, of a directory or of a stream.
 
 use crate::process::{Exit, local};
-use crate::snapshot::{self, DUMP_TAG, FILES_TAG, Snapshot, VOLUME_TAG};
+use crate::snapshot::{self, DUMP_TAG, FILES_TAG, REUSED_TAG, Snapshot, VOLUME_TAG};
 use crate::{Result, Session};
 use bytes::Bytes;
 use futures_util::future::{Either, select};
@@ -18,13 +18,20 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 
 /// What a list shows of a new snapshot.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Description {
     pub host: String,
     pub tags: Vec<String>,
     pub volumes: Vec<String>,
     pub dump: bool,
+    /// Literal paths in the directory, which are left out.
+    pub exclude: Vec<String>,
+    /// A draft's id, and the number of files that have their path, size and mtime in it. Their data is taken from there.
+    pub draft: Option<(String, u64)>,
 }
+
+/// restic records `PWD` as the snapshot's path, and groups snapshots by it. This one is the same on every node.
+const TOP: &str = "/proc/self/cwd";
 
 impl Session {
     /// The entries of `directory`, which must not change meanwhile, become the snapshot's top level.
@@ -34,17 +41,24 @@ impl Session {
         description: Description,
     ) -> Result<StoredSnapshot> {
         let top = directory.to_owned();
-        let files = tokio::task::spawn_blocking(move || count_files(top)).await;
+        let excluded = Vec::from_iter(description.exclude.iter().map(|path| top.join(path)));
+        let files = tokio::task::spawn_blocking(move || count_files(top, &excluded)).await;
         let files = files
             .map_err(local("count the files"))?
             .map_err(local("count the files"))?;
-        let (mut command, snapshot) = self.backup_command(description, files)?;
-        // restic records `PWD` as the snapshot's path, and groups snapshots by it. This one is the same on every node.
-        command
-            .arg(".")
-            .current_dir(directory)
-            .env("PWD", "/proc/self/cwd");
+        let (command, snapshot) = self.directory_command(directory, description, &files.to_string())?;
         self.conclude(self.run(command).await?, snapshot).await
+    }
+
+    pub(crate) fn directory_command(
+        &self,
+        directory: &Path,
+        description: Description,
+        files: &str,
+    ) -> Result<(Command, Snapshot)> {
+        let (mut command, snapshot) = self.backup_command(description, files)?;
+        command.arg(".").current_dir(directory).env("PWD", TOP);
+        Ok((command, snapshot))
     }
 
     /// Saves `input` as one file, unless it ends with an error.
@@ -54,7 +68,7 @@ impl Session {
         input: impl Stream<Item = Result<Bytes>>,
         description: Description,
     ) -> Result<StoredSnapshot> {
-        let (mut command, snapshot) = self.backup_command(description, 1)?;
+        let (mut command, snapshot) = self.backup_command(description, "1")?;
         let (mut socket, stdin) = input_socket().map_err(local("create a socket"))?;
         command.args(["--stdin", "--stdin-filename", file]).stdin(stdin);
         let process = self.start(command).await?;
@@ -97,18 +111,30 @@ impl Session {
         self.conclude(exit, snapshot).await
     }
 
-    fn backup_command(&self, description: Description, files: u64) -> Result<(Command, Snapshot)> {
+    fn backup_command(&self, description: Description, files: &str) -> Result<(Command, Snapshot)> {
         let Description {
             host,
             mut tags,
             volumes,
             dump,
+            exclude,
+            draft,
         } = description;
         tags.extend(volumes.iter().map(|name| format!("{VOLUME_TAG}{name}")));
         tags.extend(dump.then(|| DUMP_TAG.to_owned()));
         tags.push(format!("{FILES_TAG}{files}"));
-        // `--force` reads every file: one that is written through a mapping can change without a new time or size.
-        let mut command = self.writing(&["backup", "--json", "--force", "--no-scan", "--host", &host])?;
+        let mut command = self.writing(&["backup", "--json", "--no-scan", "--host", &host])?;
+        match &draft {
+            Some((id, _)) => command.args(["--ignore-inode", "--ignore-ctime", "--parent", id]),
+            // Reads every file: one that is written through a mapping can change without a new time or size.
+            None => command.arg("--force"),
+        };
+        tags.extend(draft.map(|(_, reused)| format!("{REUSED_TAG}{reused}")));
+        command.args(
+            exclude
+                .iter()
+                .map(|path| format!("--exclude={TOP}/{}", escape_pattern(path))),
+        );
         command.args(tags.iter().flat_map(|tag| ["--tag", tag]));
         Ok((
             command,
@@ -151,11 +177,19 @@ fn input_socket() -> io::Result<(UnixStream, OwnedFd)> {
     Ok((UnixStream::from_std(ours)?, theirs.into()))
 }
 
+fn escape_pattern(path: &str) -> String {
+    let escaped = path
+        .chars()
+        .flat_map(|c| "\\*?[]".contains(c).then_some('\\').into_iter().chain([c]));
+    escaped.collect()
+}
+
 /// By path, as restic reads them: only the daemon can reach the tree, and no link is followed.
-fn count_files(top: PathBuf) -> io::Result<u64> {
+fn count_files(top: PathBuf, excluded: &[PathBuf]) -> io::Result<u64> {
     let (mut count, mut levels) = (0, vec![top.read_dir()?]);
     while let Some(level) = levels.last_mut() {
         match level.next().transpose()? {
+            Some(entry) if excluded.contains(&entry.path()) => {}
             Some(entry) if entry.file_type()?.is_dir() => levels.push(entry.path().read_dir()?),
             Some(entry) => count += u64::from(entry.file_type()?.is_file()),
             None => drop(levels.pop()),

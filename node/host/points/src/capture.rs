@@ -9,6 +9,7 @@ use crate::source::Source;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use shoal_api_backend::Class;
+use shoal_api_types::labels::freeze_limit;
 use shoal_node_engine::{Containers, FreezeBroken};
 use shoal_node_volumes::VolumeTable;
 use std::sync::Arc;
@@ -39,16 +40,17 @@ fn is_transient(class: Class) -> bool {
     matches!(class, Class::Unavailable | Class::Conflict)
 }
 
+/// The opened data of a point that is yet to be taken.
 pub struct Capture {
-    pub sources: Vec<Source>,
-    pub scratch: Arc<Scratch>,
+    pub(crate) sources: Vec<Source>,
+    pub(crate) scratch: Arc<Scratch>,
     host: Arc<Host>,
     key: Key,
 }
 
 impl Capture {
     /// Makes the checks that need no data.
-    pub fn open(host: Arc<Host>, mut request: Request) -> Result<Self> {
+    pub(crate) fn open(host: Arc<Host>, mut request: Request) -> Result<Self> {
         request.volumes.sort();
         request.volumes.dedup();
         let scratch = Arc::new(Scratch::new(&host.table)?);
@@ -63,6 +65,13 @@ impl Capture {
             source.choose_method(&scratch, sources.len())?;
             sources.push(source);
         }
+        // Another container may bind a folder by the name that a link leads to.
+        let linked = sources
+            .iter()
+            .filter(|source| source.name.starts_with('/') && source.path.as_os_str() != source.name.as_str());
+        request
+            .volumes
+            .extend(linked.map(|source| source.path.display().to_string()));
         host.has_writers(&request.volumes)?;
         Ok(Self {
             sources,
@@ -72,20 +81,28 @@ impl Capture {
         })
     }
 
-    pub fn run(&mut self, outbox: &mut Outbox) -> Result<Point> {
+    pub(crate) fn run(&mut self, outbox: &mut Outbox) -> Result<Point> {
         let mut retries = 0..RETRIES;
         loop {
-            let result = self
-                .rehearse(outbox)
-                .and_then(|rehearsal| self.freeze(outbox, rehearsal));
+            let rehearsal = self.rehearse(outbox);
+            let stand_ins = self.count_stand_ins();
+            let result = rehearsal.and_then(|rehearsal| self.freeze(outbox, rehearsal));
             for source in &self.sources {
                 source.check_not_replaced(&self.host.table)?;
             }
             match result {
                 Err(Error::Disturbed(_)) if retries.next().is_some() => std::thread::sleep(RETRY_DELAY),
+                // A quiet file changed just before the freeze, and was copied whole. Now it is only compared.
+                Err(Error::TooSlow { .. })
+                    if self.count_stand_ins() < stand_ins && retries.next().is_some() => {}
                 result => return result,
             }
         }
+    }
+
+    fn count_stand_ins(&self) -> usize {
+        let mirrors = self.sources.iter().filter_map(|source| source.mirror.as_ref());
+        mirrors.map(|mirror| mirror.stand_ins().count()).sum()
     }
 
     /// Returns the duration of the last rehearsal.
@@ -148,7 +165,9 @@ impl Capture {
             .sources
             .iter()
             .map(|source| (source.name.clone(), source.identity.clone()));
+        let files = self.sources.iter().filter(|source| source.file_name.is_some());
         Ok(Point {
+            files: files.map(|source| source.name.clone()).collect(),
             at,
             boot_time: Duration::try_from(boot_time).unwrap_or_default(),
             frozen,
@@ -175,7 +194,7 @@ impl Capture {
         Error::TooSlow {
             volumes: self.key.0.join(", "),
             needed,
-            bound: self.key.1,
+            bound: freeze_limit(self.key.1),
             method: self.method(),
         }
     }

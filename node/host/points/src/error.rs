@@ -11,10 +11,12 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
-    #[error("volume {0} does not exist on this node")]
+    #[error("{} {} does not exist on this node", kind_of(.0), .0)]
     Missing(String),
     #[error(
-        "volume {0} was removed and created again since its last point: restore its data, or accept the new volume with --reset"
+        "{} {} was removed and created again since its last point: restore its data, or accept the new volume with --reset",
+        kind_of(.0),
+        .0
     )]
     Recreated(String),
     #[error(
@@ -38,6 +40,14 @@ pub enum Error {
     Disturbed(String),
     #[error(transparent)]
     Other(#[from] backend::Error),
+}
+
+fn kind_of(name: &str) -> &'static str {
+    if name.starts_with('/') {
+        "host path"
+    } else {
+        "volume"
+    }
 }
 
 fn remedies(method: Method) -> &'static str {

@@ -1,4 +1,4 @@
-//! Consistent points: what several volumes held at one instant, as after a crash.
+//! Consistent points: what several volumes and host paths held at one instant, as after a crash.
 //!
 //! ```text
 //!           before the freeze                     frozen                        after the thaw
@@ -10,9 +10,10 @@
 //! Direct I/O that was submitted before the freeze may be captured in part. The writer has not seen it complete, so a power
 //! failure could have left the same.
 //!
-//! Called for backups ([`Points::tree`]) and standby copies ([`Points::changes`]).
+//! Called for backups ([`Capture::tree`]) and standby copies ([`Points::changes`]).
 
 mod capture;
+mod draft;
 mod error;
 mod outbox;
 mod pacing;
@@ -21,6 +22,8 @@ mod points;
 mod scratch;
 mod source;
 
+pub use capture::Capture;
+pub use draft::{Draft, StoredFile};
 pub use error::Error;
 pub use outbox::Pass;
 pub use point::{Method, Point, Request};

@@ -33,6 +33,8 @@ pub enum Spooling {
 }
 
 pub struct Outbox {
+    /// The receiver writes to the same disk, so a spool before the freeze would only take space.
+    pub is_local: bool,
     scratch: Arc<Scratch>,
     receiver: Sender<Pass>,
     cancel: CancellationToken,
@@ -46,6 +48,7 @@ pub struct Outbox {
 impl Outbox {
     pub fn new(scratch: Arc<Scratch>, receiver: Sender<Pass>, cancel: CancellationToken) -> Self {
         Self {
+            is_local: false,
             scratch,
             receiver,
             cancel,

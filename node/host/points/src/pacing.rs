@@ -1,6 +1,6 @@
 //! Decides when to freeze. A rehearsal is a pass over the volumes while their writers run.
 
-use shoal_api_types::labels::MAX_FREEZE_DEFAULT;
+use shoal_api_types::labels::{MAX_FREEZE_DEFAULT, freeze_limit};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
@@ -45,7 +45,7 @@ impl Overruns {
         let is_overdue = |last: &Overrun| !last.delay.is_zero() && last.needed < OVERDUE_BOUND;
         match key.1 == MAX_FREEZE_DEFAULT && self.0.get(key).is_some_and(is_overdue) {
             true => OVERDUE_BOUND,
-            false => key.1,
+            false => freeze_limit(key.1),
         }
     }
 
@@ -101,6 +101,17 @@ mod tests {
             }
             overruns.forget(&key);
             assert_eq!(overruns.bound(&key), key.1);
+        }
+    }
+
+    #[test]
+    fn a_label_with_the_default_value_is_a_fixed_bound() {
+        use shoal_api_types::labels::{MAX_FREEZE, max_freeze};
+        let bound = max_freeze(&[(MAX_FREEZE.into(), "2s".into())].into()).unwrap();
+        let (mut overruns, key) = (Overruns::default(), (Vec::new(), bound));
+        for _ in 0..4 {
+            assert_eq!(overruns.bound(&key), SECOND * 2);
+            overruns.record(key.clone(), SECOND, SECOND * 6, Instant::now());
         }
     }
 

@@ -1,12 +1,13 @@
 //! The request for a point, and its description.
 
 use shoal_api_types::transfer::VolumeIdentity;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Request {
+    /// Names of volumes, and absolute paths of the host's folders and files.
     pub volumes: Vec<String>,
     pub max_freeze: Duration,
     /// The identities at the last point. A volume that is listed must continue its own.
@@ -23,6 +24,8 @@ pub struct Point {
     /// `Reflink` only if all volumes were cloned.
     pub method: Method,
     pub identities: BTreeMap<String, VolumeIdentity>,
+    /// The host paths that are single files.
+    pub files: BTreeSet<String>,
 }
 
 /// What happens to recently changed files during the freeze.

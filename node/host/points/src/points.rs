@@ -1,11 +1,13 @@
 //! The two forms of a point: changes to a copy, and a directory tree.
 
 use crate::capture::{Capture, Host};
+use crate::draft::Draft;
 use crate::error::{Error, Result};
 use crate::outbox::{Outbox, Pass};
 use crate::point::{Point, Request};
 use crate::scratch::Scratch;
 use futures_util::StreamExt;
+use shoal_api_types::backup::snapshot_entry;
 use shoal_node_drivers_archive::{self as archive, Mirror};
 use shoal_node_engine::Engine;
 use shoal_node_volumes::pipe;
@@ -28,12 +30,14 @@ pub struct Points(Arc<Host>);
 /// A point as files, which are deleted when it is dropped.
 pub struct Tree {
     pub point: Point,
+    /// The files whose data is only in the [`Draft`].
+    pub stand_ins: u64,
     path: PathBuf,
     scratch: Arc<Scratch>,
 }
 
 impl Tree {
-    /// Contains each volume under its name.
+    /// Contains each volume and host path under its [`snapshot_entry`].
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -73,49 +77,75 @@ impl Points {
         .await
     }
 
-    /// Without reflinks, this needs space for a copy of the volumes.
-    pub async fn tree(&self, request: Request) -> Result<Tree> {
-        let capture = self.open(request).await?;
-        let (scratch, (out, passes)) = (capture.scratch.clone(), channel(1));
-        let captured = supervise(capture, out, |mut capture, outbox| {
-            let copied = capture.sources.iter().filter(|source| source.clones.is_none());
-            capture
-                .scratch
-                .check_space(copied.map(|source| source.bytes()).sum())?;
-            capture.scratch.create_directory(TREE)?;
-            for source in &capture.sources {
-                capture.scratch.create_directory(&place(&source.name))?;
-            }
-            let point = capture.run(outbox)?;
-            for source in capture.sources {
-                if let Some(clones) = source.clones {
-                    let arranged = clones.arrange(&place(&source.name), capture.scratch.file()?);
-                    arranged.map_err(|e| Error::archive(&source.name, e))?;
-                }
-            }
-            Ok(point)
-        });
-        let point = match tokio::join!(captured, apply(&scratch, passes)) {
-            (Ok(point), applied) => applied.map(|()| point)?,
-            // A failure of either ends the other.
-            (Err(error), Err(cause)) if error.is_cancelled() => return Err(cause),
-            (Err(error), _) => return Err(error),
-        };
-        Ok(Tree {
-            point,
-            path: scratch.path().join(TREE),
-            scratch,
-        })
-    }
-
-    async fn open(&self, request: Request) -> Result<Capture> {
+    pub async fn open(&self, request: Request) -> Result<Capture> {
         let host = self.0.clone();
         thread(move || Capture::open(host, request)).await
     }
 }
 
+impl Capture {
+    /// A draft, if the point needs one. `excluded` are paths in the tree that will not be stored.
+    pub async fn draft(self, excluded: Vec<String>) -> Result<(Self, Option<Draft>)> {
+        thread(move || Draft::prepare(&self, excluded).map(|draft| (self, draft))).await
+    }
+
+    /// Without reflinks, this needs space for a copy of all files that the draft lacks.
+    pub async fn tree(self, mut draft: Option<Draft>) -> Result<Tree> {
+        let (scratch, (out, passes)) = (self.scratch.clone(), channel(1));
+        let captured = supervise(self, out, move |mut capture, outbox| {
+            outbox.is_local = true;
+            let copied = capture
+                .sources
+                .iter_mut()
+                .filter(|source| source.clones.is_none());
+            let needed = copied.map(|source| {
+                let saved = draft.as_mut().map_or(0, |draft| draft.apply_to(source));
+                source.bytes().saturating_sub(saved)
+            });
+            capture.scratch.check_space(needed.sum())?;
+            capture.scratch.create_directory(TREE)?;
+            for source in &capture.sources {
+                capture.scratch.create_directory(&place(&source.name))?;
+            }
+            let point = capture.run(outbox)?;
+            let mut mirrors = Vec::new();
+            for source in capture.sources {
+                let entry = source.entry();
+                mirrors.extend(source.mirror.map(|mirror| (entry, mirror)));
+                if let Some(clones) = source.clones {
+                    let arranged = clones.arrange(&place(&source.name), capture.scratch.file()?);
+                    arranged.map_err(|e| Error::archive(&source.name, e))?;
+                }
+            }
+            Ok((point, draft.map(|draft| (draft, mirrors))))
+        });
+        let (point, drafted) = match tokio::join!(captured, apply(&scratch, passes)) {
+            (Ok(point), applied) => applied.map(|()| point)?,
+            // A failure of either ends the other.
+            (Err(error), Err(cause)) if error.is_cancelled() => return Err(cause),
+            (Err(error), _) => return Err(error),
+        };
+        let (path, mut stand_ins) = (scratch.path().join(TREE), 0);
+        if let Some((draft, mirrors)) = drafted {
+            let (tree, attempt) = (path.clone(), "could not match the point with the uploaded files");
+            stand_ins = thread(move || {
+                draft
+                    .reconcile(&tree, &mirrors)
+                    .map_err(|e| Error::io(attempt, e))
+            })
+            .await?;
+        }
+        Ok(Tree {
+            point,
+            stand_ins,
+            path,
+            scratch,
+        })
+    }
+}
+
 fn place(volume: &str) -> String {
-    format!("{TREE}/{volume}")
+    format!("{TREE}/{}", snapshot_entry(volume))
 }
 
 /// Runs `work` and sends its passes, unless the disk fills up or the future is dropped.

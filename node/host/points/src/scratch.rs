@@ -6,7 +6,7 @@ use shoal_api_backend as backend;
 use shoal_node_drivers_volumes::Staged;
 use shoal_node_volumes::VolumeTable;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -54,6 +54,20 @@ impl Scratch {
         Ok(device(directory) == device(&self.top)
             && shoal_node_drivers_archive::tracks_mapped_writes(directory)
             && ioctl_ficlone(self.file()?, self.file()?).is_ok())
+    }
+
+    /// Whether all of a host folder is on this directory's mount. Before Linux 5.18 no clone crosses one.
+    pub fn shares_mount_with(&self, folder: &Path) -> bool {
+        let (Ok(table), Ok(own)) = (
+            std::fs::read_to_string("/proc/self/mountinfo"),
+            self.path().canonicalize(),
+        ) else {
+            return false;
+        };
+        let points = table.lines().filter_map(|line| line.split(' ').nth(4));
+        points
+            .map(|point| PathBuf::from(point.replace("\\040", " ")))
+            .all(|point| !point.starts_with(folder) && folder.starts_with(&point) == own.starts_with(&point))
     }
 
     /// Fails unless the reserve remains after so many more bytes.

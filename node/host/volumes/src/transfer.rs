@@ -3,6 +3,7 @@
 //!
 //! The move of a container uses the same passes without marks: it writes only to the volume of a copy that has never started.
 
+mod folder;
 mod manifest;
 
 use super::data::{Tar, archive_error, open};
@@ -50,6 +51,8 @@ pub(super) struct Session {
     failure: Option<Error>,
     /// The container that the volume moves with.
     container: Option<String>,
+    /// When the leader last worked on the copy of a host path.
+    attended: Option<Instant>,
 }
 
 impl Sessions {
@@ -127,6 +130,9 @@ impl VolumeTable {
         session: &mut Session,
     ) -> Result<TransferReport> {
         let name = &transfer.volume;
+        if name.starts_with('/') {
+            return self.perform_on_folder(transfer, action, session);
+        }
         let own = |mark: fn(String) -> Mark| Some(mark(transfer.move_id.clone()));
         match action {
             TransferAction::Inspect => return self.survey(transfer),
@@ -253,6 +259,7 @@ impl VolumeTable {
         let volume = self.get(&transfer.volume)?;
         Ok(TransferReport {
             bytes: archive::data_bytes(open(&self.path(&volume.name))?.as_fd()),
+            origins: self.next_origins(&volume.name)?,
             labels: volume.labels,
             options: volume.options,
             ..TransferReport::default()
@@ -353,7 +360,7 @@ impl VolumeTable {
             .publish(vec![(staged, original.labels)], mark)
             .map_err(error)?;
         self.emit("create", name, LOCAL);
-        Ok(())
+        self.set_origins(name, original.origins)
     }
 
     pub(super) fn set_mark(&self, name: &str, mark: Option<Mark>) -> Result<()> {

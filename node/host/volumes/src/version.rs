@@ -1,13 +1,21 @@
-//! A volume's version. Its sequence has a file of its own, because 0.4.0 drops unknown fields of `volume.json`.
+//! A volume's version. Its parts have files of their own, because 0.4.0 drops unknown fields of `volume.json`.
 
-use crate::error::{Error, Result, io};
+use crate::error::{Error, Result, failed, io};
 use crate::table::VolumeTable;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use shoal_api_backend::Class;
+use shoal_api_types::transfer::{BackupCount, BackupCounts};
 use shoal_node_os::file;
 use shoal_raft_objects::standby::{Versions, VolumeVersion};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-const SEQUENCE_BYTES_MAX: u64 = 4096;
+const SEQUENCE: &str = "sequence";
+const ORIGINS: &str = "origins";
+/// Apart from the sequence, with which the rounds of a standby would let a reverted disk catch up.
+const BACKUPS: &str = "backups";
+const ORIGINS_MAX: usize = 8;
+const PART_BYTES_MAX: u64 = 4096;
 
 impl VolumeTable {
     /// The directory of all volumes.
@@ -39,24 +47,73 @@ impl VolumeTable {
                 "volume {name} was replaced while it was copied"
             )));
         }
-        let path = self.sequence_file(name);
-        file::replace(&path, from.next().sequence.to_string().as_bytes(), 0o600)
-            .map_err(io("write", path.display()))
+        self.write_part(name, SEQUENCE, &from.next().sequence)
+    }
+
+    /// Blocks.
+    pub fn backup_count(&self, name: &str) -> Result<BackupCount> {
+        // A restore between the reads then gives a new time with an old count, which is behind nothing.
+        self.stored(name)?;
+        let count = self.read_part(name, BACKUPS)?;
+        let created_at = self.get(name)?.created_at;
+        Ok(BackupCount { created_at, count })
+    }
+
+    /// The first volume that is from before its newest backup. Blocks.
+    pub fn find_reverted(&self, required: &BackupCounts) -> Option<String> {
+        let mut all = required.iter();
+        let (name, _) =
+            all.find(|(name, newest)| self.backup_count(name).is_ok_and(|own| own.is_behind(newest)))?;
+        Some(name.clone())
+    }
+
+    /// Durably counts a backup. Blocks.
+    pub fn count_backup(&self, name: &str) -> Result<BackupCount> {
+        let _turn = self.changing.blocking_lock();
+        let mut own = self.backup_count(name)?;
+        own.count = own.count.saturating_add(1);
+        self.write_part(name, BACKUPS, &own.count).map(|()| own)
+    }
+
+    /// The origins of the volume's copy after a move.
+    pub(crate) fn next_origins(&self, name: &str) -> Result<Vec<String>> {
+        let mut origins: Vec<String> = self.read_part(name, ORIGINS)?;
+        // Not `identity`, which may write: a volume must be able to leave a full disk.
+        origins.insert(0, self.driver().get(name).map_err(crate::table::error)?.id);
+        origins.truncate(ORIGINS_MAX);
+        Ok(origins)
+    }
+
+    pub(crate) fn set_origins(&self, name: &str, mut origins: Vec<String>) -> Result<()> {
+        origins.retain(|id| (1..=64).contains(&id.len()));
+        origins.truncate(ORIGINS_MAX);
+        match origins.is_empty() {
+            true => Ok(()),
+            false => self.write_part(name, ORIGINS, &origins),
+        }
     }
 
     fn read_version(&self, name: &str) -> Result<VolumeVersion> {
-        let (id, path) = (self.identity(name)?.id, self.sequence_file(name));
-        let text = file::read(&path, SEQUENCE_BYTES_MAX).map_err(io("read", path.display()))?;
-        // A damaged file proves no version.
-        let sequence = text.and_then(|text| serde_json::from_slice(&text).ok());
         Ok(VolumeVersion {
-            id,
+            id: self.identity(name)?.id,
             created_at: self.get(name)?.created_at,
-            sequence: sequence.unwrap_or(0),
+            sequence: self.read_part(name, SEQUENCE)?,
+            origins: self.read_part(name, ORIGINS)?,
         })
     }
 
-    fn sequence_file(&self, name: &str) -> PathBuf {
-        self.directory().join(name).join("sequence")
+    fn read_part<T: DeserializeOwned + Default>(&self, name: &str, part: &str) -> Result<T> {
+        let path = self.directory().join(name).join(part);
+        let text = file::read(&path, PART_BYTES_MAX).map_err(io("read", path.display()))?;
+        // A damaged file proves no version.
+        Ok(text
+            .and_then(|text| serde_json::from_slice(&text).ok())
+            .unwrap_or_default())
+    }
+
+    fn write_part(&self, name: &str, part: &str, value: &impl Serialize) -> Result<()> {
+        let path = self.directory().join(name).join(part);
+        let text = serde_json::to_vec(value).map_err(|e| failed("encode a version", e))?;
+        file::replace(&path, &text, 0o600).map_err(io("write", path.display()))
     }
 }

@@ -11,6 +11,8 @@ use shoal_api_types::event::STACK;
 use shoal_api_types::transfer::{LivePasses, Pass, TransferAction as Action};
 use shoal_node_core_cluster::{keys, moves};
 use shoal_raft_objects::{IdSource, MoveOutcome, MovePhase, ReplicaMove};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -140,13 +142,35 @@ impl Work<'_> {
             .as_ref()
             .and_then(|service| service.spec.labels.get(STACK))
             .map(String::as_str);
-        let mut total = 0u64;
+        let (mut total, mut real_paths) = (0u64, BTreeMap::new());
         for volume in &self.moving.volumes {
             let mut original = self.source(&volume.source).step(Action::Inspect).await?;
             original.labels = keys::volume_labels(&volume.target, original.labels, stack.as_slice());
-            // The volumes share one disk.
-            total = total.saturating_add(original.bytes);
-            original.bytes = total;
+            let real = original
+                .folder
+                .as_ref()
+                .map(|folder| PathBuf::from(&folder.real_path))
+                .unwrap_or_default();
+            match moves::enclosing(self.moving, volume) {
+                None => total = total.saturating_add(original.bytes),
+                Some(outer)
+                    if real_paths
+                        .get(&outer.source)
+                        .is_some_and(|outer: &PathBuf| real.starts_with(outer)) => {}
+                Some(outer) => {
+                    return Err(Error::conflict(format!(
+                        "host path {} is a link that leads out of {}: mount {} instead",
+                        volume.source,
+                        outer.source,
+                        real.display()
+                    )));
+                }
+            }
+            real_paths.insert(volume.source.clone(), real);
+            // The volumes share one disk, and precede the host paths.
+            if original.folder.is_none() {
+                original.bytes = total;
+            }
             self.target(&volume.target)
                 .step(Action::Reserve(original))
                 .await?;
@@ -167,7 +191,8 @@ impl Work<'_> {
     /// Copies the changes of all volumes, and returns their size.
     async fn pass(&self, last: bool) -> Result<u64> {
         let before = self.figures.lock().copied_bytes;
-        for volume in &self.moving.volumes {
+        let all = self.moving.volumes.iter();
+        for volume in Vec::from_iter(all.filter(|volume| moves::enclosing(self.moving, volume).is_none())) {
             let (source, target) = (self.source(&volume.source), self.target(&volume.target));
             let pass = Pass {
                 id: Ids.next_id(),

@@ -91,7 +91,7 @@ pub fn plan_drain(
                 .as_deref()
                 .is_some_and(|task| !restart::allowed(task));
         let (outcome, reason) = match &successor {
-            _ if is_moved || target.is_some() => match path {
+            _ if is_moved || target.is_some() => match path.filter(|_| force) {
                 Some(path) => (
                     DrainOutcome::MovesWithoutData,
                     format!("its volumes move, but {path} stays"),

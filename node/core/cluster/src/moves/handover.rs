@@ -18,6 +18,8 @@ pub(super) fn writes(state: &State, moving: &ReplicaMove, next: MovePhase) -> Ve
         match (moving.phase, next) {
             (_, Starting) => writes.extend(hand_over(state, source, target)),
             (Starting, Resuming) => writes.extend(hand_over(state, target, source)),
+            // The original stays, as an outdated copy.
+            (_, Done) if super::folders::is_path(volume) => {}
             (_, Done) => writes.extend(mark(state, source.0, source.1, CopyState::Removed)),
             // Past the first phase the volume on the target was this move's. The node's last report may still list it.
             (Discarding, _)

@@ -9,6 +9,7 @@ use crate::volumes::VolumeName;
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{Availability, Node, ReplicaMove, Task, TaskSpec, TaskState};
 use shoal_raft_store::State;
+use std::path::Path;
 use std::sync::Arc;
 
 /// The tasks of the replica that leads a move; none if no replica does.
@@ -138,7 +139,13 @@ fn other_user(state: &State, moving: &ReplicaMove, source: &Node) -> Option<Stri
         let shared = |spec: &TaskSpec| {
             let names = VolumeName::all(task, spec);
             let mut moved = moving.volumes.iter().map(|volume| &volume.source);
-            moved.find(|volume| names.iter().any(|name| name.on(source) == **volume))
+            let binds = |path: &str| {
+                path.starts_with('/')
+                    && spec
+                        .mounts()
+                        .any(|mount| Path::new(&mount.source).starts_with(path))
+            };
+            moved.find(|volume| binds(volume) || names.iter().any(|name| name.on(source) == **volume))
         };
         if is_wanted(task) && !is_over(task) {
             return Some(format!(

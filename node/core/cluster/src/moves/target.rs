@@ -138,6 +138,9 @@ fn check_absent(
     is_named: bool,
 ) -> Result<(), String> {
     let name = &volume.target;
+    if super::folders::is_path(volume) {
+        return super::folders::check_nodes(state, name, source, node);
+    }
     let is_surveyed = records::enabled(state) && node.description.feature_level() >= FeatureLevel::V5;
     let Some(copy) = records::get(state, name, &node.id).filter(|_| is_surveyed) else {
         // The report may be outdated, so a node that the user has named checks for itself.

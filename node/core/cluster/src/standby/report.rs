@@ -93,7 +93,8 @@ fn store_point(state: &State, record: &mut Standby, report: &StandbyReport, now:
             .identities
             .retain(|name, identity| record.volumes.contains(name) && identity.id.len() <= TEXT_MAX);
         point.versions.retain(|name, version| {
-            point.identities.contains_key(name) && version.id.len() + version.created_at.len() <= TEXT_MAX
+            point.identities.contains_key(name)
+                && version.id.len() + version.created_at.len() + version.origins.join(",").len() <= TEXT_MAX
         });
         point.stopped_tasks.truncate(LIST_MAX);
         point.stopped_tasks.retain(|task| task.as_str().len() <= TEXT_MAX);

@@ -115,8 +115,14 @@ pub fn succeeds(new: &Point, last: &Point, replaced: u64) -> bool {
                 Some(now) if now.id == before.id => {
                     sequence(last, name).is_none() || sequence(new, name) > sequence(last, name)
                 }
-                // A move changes the id and the epoch, a restore in place only the id.
-                Some(_) => !is_same_epoch,
+                // A move changes the id and the epoch. A restore before or after it breaks the origins, which 0.4.0 lacks.
+                Some(_) => {
+                    let version = new
+                        .versions
+                        .get(name)
+                        .filter(|_| last.versions.contains_key(name));
+                    !is_same_epoch && version.is_none_or(|version| version.origins.contains(&before.id))
+                }
                 None => is_continued,
             })
 }
@@ -127,6 +133,7 @@ mod tests {
     use shoal_raft_objects::standby::VolumeVersion;
 
     fn point(epoch: u64, id: &str, created_at: &str, sequence: u64) -> Point {
+        let (origins, id) = id.split_once('>').unwrap_or(("", id));
         let identity = VolumeIdentity {
             id: id.into(),
             filled: true,
@@ -135,6 +142,7 @@ mod tests {
             id: id.into(),
             created_at: created_at.into(),
             sequence,
+            origins: vec![origins.into()],
         };
         Point {
             epoch,
@@ -182,7 +190,21 @@ mod tests {
             ("reset", point(2, "a", "2025", 9), 2, false, false),
             ("restored in place", point(1, "b", "2026", 1), 1, false, false),
             ("restored elsewhere", point(2, "b", "2026", 1), 2, false, false),
-            ("moved to a slow clock", point(2, "b", "2024", 1), 1, false, true),
+            (
+                "moved to a slow clock",
+                point(2, "a>b", "2024", 1),
+                1,
+                false,
+                true,
+            ),
+            (
+                "restored, then moved",
+                point(2, "b>c", "2026", 1),
+                1,
+                false,
+                false,
+            ),
+            ("moved, then restored", point(2, "c", "2026", 1), 1, false, false),
             ("unmounted", without_volume.clone(), 1, false, true),
             ("released", without_volume, u64::MAX, false, false),
         ] {

@@ -1,11 +1,14 @@
 //! Judges a node after its restart, and names what a restart puts at risk.
 
 use super::order::{can_spare_a_manager, is_up};
-use super::version::build_of;
+use super::version::{build_of, release_of};
 use crate::Build;
 use shoal_api_types::monitor::{NOT_CONNECTED, NodeStatus};
 use shoal_api_types::swarm::{Node, RestartCondition, Service, Task};
 use shoal_api_types::{durations, labels};
+
+/// From this release on, a standby renews leases while the owner's daemon is stopped.
+const HAS_RENEWER: [u64; 3] = [0, 5, 0];
 
 /// Needs the node's own view too: during a long grace period the managers call a dead node ready.
 pub fn rejoined(node: &Node, own: &NodeStatus, build: Option<&Build>) -> Result<(), String> {
@@ -88,6 +91,7 @@ pub fn risks(nodes: &[Node], services: &[Service], autolock: bool) -> Vec<String
             has(labels::FAILOVER, "auto"),
             has(labels::NODE_LOSS, "at-most-once"),
         ) {
+            (true, _) if nodes.iter().all(|node| release_of(node) >= HAS_RENEWER) => continue,
             (true, _) => "frozen",
             (false, true) => "killed",
             (false, false) => continue,

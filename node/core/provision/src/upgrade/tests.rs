@@ -42,6 +42,24 @@ fn set_release(node: &mut Node, release: &str) {
     node.description.engine.engine_version = format!("28.5.2+shoal.{release}.35de5459");
 }
 
+#[test]
+fn only_an_earlier_release_freezes_tasks_during_its_restart() {
+    let (mut nodes, mut service) = (cluster(3, 0), shoal_api_types::swarm::Service::default());
+    service
+        .spec
+        .labels
+        .insert(shoal_api_types::labels::FAILOVER.into(), "auto".into());
+    let services = [service];
+    nodes.iter_mut().for_each(|node| set_release(node, "0.5.0"));
+    assert_eq!(super::health::risks(&nodes, &services, false).concat(), "");
+    set_release(&mut nodes[0], "0.4.0");
+    assert!(
+        super::health::risks(&nodes, &services, false)
+            .concat()
+            .contains("is frozen")
+    );
+}
+
 /// `next` has no memory, so a property of all states holds for any sequence of failures and elections.
 #[test]
 fn in_every_state_the_next_node_spares_the_quorum_and_a_healthy_cluster_proceeds() {

@@ -12,7 +12,7 @@ use shoal_node_os::beneath::DEPTH_MAX;
 use shoal_node_os::descriptor;
 use shoal_node_os::listing::Listing;
 
-use super::keep_atime;
+use super::{KEPT_DIRECTORY, keep_atime};
 
 /// The least space that a file or directory takes.
 const ENTRY_BYTES: u64 = 4096;
@@ -109,6 +109,9 @@ pub fn data_bytes(top: BorrowedFd<'_>) -> u64 {
             levels.pop();
             continue;
         };
+        if name.to_bytes() == KEPT_DIRECTORY {
+            continue;
+        }
         let Ok(stat) = statat(&level.fd, &*name, AtFlags::SYMLINK_NOFOLLOW) else {
             continue;
         };

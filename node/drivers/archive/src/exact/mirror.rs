@@ -7,11 +7,13 @@ mod clones;
 mod manifest;
 mod quiet;
 mod scan;
+mod stored;
 mod walk;
 
 pub use clones::Clones;
 pub use manifest::manifest;
-pub use quiet::tracks_mapped_writes;
+pub use quiet::{QUIET, tracks_mapped_writes};
+pub use stored::{QuietFile, QuietFiles, quiet_files};
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
@@ -49,6 +51,7 @@ pub struct Mirror {
     block_bytes: u64,
     seed: u64,
     version: u64,
+    stored: Arc<QuietFiles>,
 }
 
 /// A regular file under its first name. Everything else is sent in each pass, so no two entries share an inode in the copy.
@@ -61,6 +64,7 @@ struct SentFile {
     atime: i128,
     attributes: u128,
     blocks: Arc<[Block]>,
+    is_stand_in: bool,
 }
 
 impl Mirror {
@@ -71,6 +75,7 @@ impl Mirror {
             block_bytes: (bytes / BLOCKS).next_power_of_two().clamp(BLOCK_MIN, BLOCK_MAX),
             seed: RandomState::new().hash_one(0),
             version: 0,
+            stored: Arc::default(),
         }
     }
 
@@ -84,6 +89,24 @@ impl Mirror {
     pub fn send(self, top: BorrowedFd<'_>, now: Option<SystemTime>, out: impl Write) -> Result<Self> {
         let stat = fstat(top).map_err(Error::on("lstat", b"."))?;
         self.pass(stat, now, out, |pass| walk(top, pass))
+    }
+
+    /// As `send`, for a private directory that holds only `file`, as `name`.
+    pub fn send_file(
+        self,
+        file: BorrowedFd<'_>,
+        name: &str,
+        now: Option<SystemTime>,
+        out: impl Write,
+    ) -> Result<Self> {
+        let stat = fstat(file).map_err(Error::on("lstat", name.as_bytes()))?;
+        self.pass(stat, now, out, |pass| {
+            let mut directory = Member::new(b".", stat);
+            (directory.stat.st_mode, directory.note) = (0o700, pass.exact.first_note.take());
+            (directory.stat.st_uid, directory.stat.st_gid) = (0, 0);
+            pass.add_other(&directory)?;
+            pass.add(file, stat, format!("./{name}").as_bytes())
+        })
     }
 
     /// `list` adds every path of the volume. `stat` fills the headers of removals.
@@ -106,6 +129,7 @@ impl Mirror {
             new: Mirror {
                 paths: BTreeMap::new(),
                 version: new,
+                stored: self.stored.clone(),
                 ..self
             },
             old: self,
@@ -213,6 +237,7 @@ impl<W: Write> Pass<W> {
             atime,
             attributes: xxh3_128_with_seed(format!("{attributes:?}").as_bytes(), self.new.seed),
             blocks: Arc::default(),
+            is_stand_in: self.new.is_stored(&member) && old.as_ref().is_none_or(|old| old.is_stand_in),
         };
         let mut patch = Patch {
             exists: old.is_some(),
@@ -224,7 +249,8 @@ impl<W: Write> Pass<W> {
             data: Vec::new(),
         };
         let old = old.unwrap_or_default();
-        let is_unchanged = old.inode == new.inode && old.quiet_ctime == Some(ctime);
+        let is_unchanged =
+            new.is_stand_in || (!old.is_stand_in && old.inode == new.inode && old.quiet_ctime == Some(ctime));
         new.quiet_ctime = (is_unchanged || is_quiet()).then_some(ctime);
         new.blocks = match is_unchanged {
             true => old.blocks,

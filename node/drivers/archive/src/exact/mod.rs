@@ -12,7 +12,7 @@ mod mirror;
 mod versions;
 
 pub use extents::data_bytes;
-pub use mirror::{Clones, Mirror, manifest, tracks_mapped_writes};
+pub use mirror::{Clones, Mirror, QUIET, QuietFile, QuietFiles, manifest, quiet_files, tracks_mapped_writes};
 pub use versions::Versions;
 
 use std::collections::{BTreeMap, HashMap};
@@ -32,6 +32,9 @@ use member::Member;
 
 /// Bytes of names that are remembered to find hard links, or to set the times of directories.
 pub(crate) const NAMES_BYTES_MAX: usize = 512 << 20;
+
+/// Holds the earlier versions of a host folder, which are no part of its data. Mirrors leave it out.
+const KEPT_DIRECTORY: &[u8] = b".shoal-kept";
 
 /// Backups store these names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

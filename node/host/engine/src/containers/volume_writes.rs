@@ -6,6 +6,7 @@ use crate::state::Record;
 use crate::volumes::VolumeTable;
 use parking_lot::Mutex;
 use shoal_api_types::mount::{MountPoint, MountType};
+use shoal_node_core_host::data::is_system_path;
 use shoal_node_core_host::docker_paths;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
@@ -29,7 +30,7 @@ pub struct Write {
     record: Arc<Record>,
 }
 
-/// The volumes of a freeze.
+/// The volumes and host paths of a freeze.
 #[derive(Clone)]
 pub struct Scope {
     table: VolumeTable,
@@ -125,6 +126,11 @@ impl Scope {
     /// A bind of all volumes or of the host's root, as agents have, does not count.
     fn is_reached_by(&self, source: &Path) -> bool {
         self.volumes.iter().any(|name| {
+            if name.starts_with('/') {
+                let is_above =
+                    Path::new(name).starts_with(source) && !is_system_path(&source.to_string_lossy());
+                return is_above || source.starts_with(name);
+            }
             self.table
                 .path(name)
                 .parent()

@@ -33,6 +33,12 @@ fn a_stopped_daemon_leaves_the_task_running() {
     let owner = index_of(&c, &await_protected(&c, &clients).owner);
     let task = clients.await_ack().task;
     await_protected(&c, &clients);
+    let daemon = nix::unistd::Pid::from_raw(c.hosts[owner].daemon_pid().unwrap() as i32);
+    nix::sys::signal::kill(daemon, super::Signal::SIGSTOP).unwrap();
+    sleep(2 * LEASE);
+    assert_eq!(clients.await_ack().task, task, "while the daemon hangs");
+    nix::sys::signal::kill(daemon, super::Signal::SIGCONT).unwrap();
+    await_protected(&c, &clients);
     c.hosts[owner].stop();
     sleep(2 * LEASE);
     assert_eq!(clients.await_ack().task, task);

@@ -80,6 +80,7 @@ fn decode(source: impl Read) -> io::Result<Mirror> {
         block_bytes: input.number()?,
         seed: input.number()?,
         paths: BTreeMap::new(),
+        stored: Default::default(),
     };
     let step = mirror.block_bytes;
     require(

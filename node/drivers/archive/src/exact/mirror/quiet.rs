@@ -11,7 +11,7 @@ use rustix::fs::fstatfs;
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 
 /// Covers the timestamps' granularity, and writes that had set the ctime and were still in progress.
-const QUIET: Duration = Duration::from_secs(30);
+pub const QUIET: Duration = Duration::from_secs(30);
 /// ext4, XFS and Btrfs.
 const TRACK_MAPPED_WRITES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 const FS_IOC_FIEMAP: Opcode = opcode::read_write::<Fiemap>(b'f', 11);

@@ -9,8 +9,8 @@ use shoal_node_os::descriptor;
 use shoal_node_os::listing::Listing;
 
 use crate::error::{Error, Result};
-use crate::exact::keep_atime;
 use crate::exact::member::Member;
+use crate::exact::{KEPT_DIRECTORY, keep_atime};
 
 pub(super) trait Visitor {
     /// Offers a regular file that has one name, with only its `stat`. Returns whether that was enough.
@@ -29,6 +29,9 @@ pub(super) fn walk(top: BorrowedFd<'_>, visitor: &mut impl Visitor) -> Result<()
             levels.pop();
             continue;
         };
+        if next.to_bytes() == KEPT_DIRECTORY {
+            continue;
+        }
         name.push(b'/');
         name.extend_from_slice(next.to_bytes());
         if let Ok(stat) = statat(&listing.fd, &*next, AtFlags::SYMLINK_NOFOLLOW)

@@ -1,0 +1,35 @@
+//! Counts each volume's backups on its own disk, so that an earlier image of that disk supersedes no newer snapshot.
+
+use crate::Jobs;
+use crate::error::{Result, blocking, failed};
+use shoal_api_types::backup::{BackupJob, FailureKind, JobError, JobReport};
+
+impl Jobs {
+    pub(crate) async fn check_not_reverted(&self, job: &BackupJob) -> Result<()> {
+        let (table, mut required) = (self.engine.volumes.table().clone(), job.counts.clone());
+        required.retain(|name, _| job.volumes.contains_key(name));
+        let reverted = blocking(move || Ok(table.find_reverted(&required))).await?;
+        reverted.map_or(Ok(()), |name| {
+            let why = format!("volume {name} is older than its newest backup, as if its disk was reverted");
+            Err(JobError::new(FailureKind::Discontinued, why))
+        })
+    }
+
+    /// A saved snapshot is good even if it cannot be counted.
+    pub(crate) async fn count_backup(&self, result: &mut Result<JobReport>) {
+        let Ok(report) = result else { return };
+        let volumes: Vec<String> = report
+            .identities
+            .keys()
+            .filter(|name| !name.starts_with('/'))
+            .cloned()
+            .collect();
+        for name in volumes {
+            let (table, volume) = (self.engine.volumes.table().clone(), name.clone());
+            match blocking(move || table.count_backup(&volume).map_err(failed("save the count"))).await {
+                Ok(count) => drop(report.counts.insert(name, count)),
+                Err(error) => tracing::warn!(volume = name, %error, "could not count a backup"),
+            }
+        }
+    }
+}
