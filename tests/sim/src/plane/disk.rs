@@ -18,6 +18,8 @@ pub struct Volume {
     pub identity: Option<u64>,
     pub is_filled: bool,
     pub sequence: u64,
+    /// Its identities before moves.
+    pub origins: Vec<u64>,
 }
 
 /// With the id of the move that has set it.
@@ -42,6 +44,7 @@ impl Volume {
         Some(VolumeVersion {
             id: self.identity?.to_string(),
             sequence: self.sequence,
+            origins: self.origins.iter().map(u64::to_string).collect(),
             ..VolumeVersion::default()
         })
     }
