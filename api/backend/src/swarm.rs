@@ -35,6 +35,8 @@ pub struct UpdateService {
     pub keep_previous: bool,
     /// The user has removed the backup and standby labels that the spec lacks.
     pub end_protection: bool,
+    /// The user is no admin, so the update must not shorten the history of backups.
+    pub hold_history: bool,
 }
 
 pub struct RestoreSwarm {
@@ -61,6 +63,10 @@ pub trait Swarm: Send + Sync + 'static {
     async fn join(&self, request: JoinRequest) -> Result<()>;
     async fn leave(&self, force: bool) -> Result<()>;
     async fn unlock(&self, request: UnlockRequest) -> Result<()>;
+    /// Names a manager's new address. It is used only after mutual TLS has verified it.
+    fn suggest_manager(&self, _node: String, _addr: std::net::SocketAddr) -> Result<()> {
+        Err(crate::Error::not_implemented("locating managers"))
+    }
     /// This manager's state, encrypted with `key` (32 bytes in base64). A `stale` one needs no quorum.
     async fn backup(&self, key: &str, stale: bool) -> Result<BoxStream<Result<Bytes>>>;
     /// Like `init`, with the objects of a backup.

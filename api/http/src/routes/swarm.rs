@@ -11,6 +11,8 @@ use axum::routing::{get, post};
 use http::HeaderMap;
 use shoal_api_backend::{RestoreSwarm, UpdateSwarm};
 use shoal_api_types::swarm::{InitRequest, JoinRequest, Spec, UnlockRequest};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -23,6 +25,7 @@ pub(super) fn routes() -> Routes {
         .route("/swarm/unlockkey", get(unlock_key))
         .route("/swarm/unlock", post(unlock))
         .route("/shoal/swarm/backup", post(backup))
+        .route("/shoal/swarm/managers", post(suggest_managers))
         .route("/shoal/swarm/restore", post(restore))
 }
 
@@ -67,6 +70,14 @@ async fn join_token(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
 
 async fn unlock_key(State(api): Api) -> Answer {
     Ok(reply::json(&api.swarm.control()?.unlock_key().await?))
+}
+
+async fn suggest_managers(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
+    let managers: BTreeMap<String, SocketAddr> = body::json(&headers, body).await?;
+    for (node, addr) in managers {
+        api.swarm.suggest_manager(node, addr)?;
+    }
+    Ok(reply::ok())
 }
 
 async fn unlock(State(api): Api, headers: HeaderMap, body: Body) -> Answer {

@@ -5,6 +5,7 @@ mod firewall;
 mod plan;
 mod ports;
 pub mod probe;
+mod rejoin;
 mod replace;
 mod retry;
 mod survey;

@@ -1,17 +1,14 @@
 //! Reads the state of the named hosts and of their cluster.
 
-use super::ports;
-use super::retry::retry;
+use super::rejoin;
 use crate::host::{Host, all};
 use crate::ssh::{self, printable};
 use anyhow::{Result, anyhow, ensure};
 use futures_util::future::join_all;
 use shoal_api_types::swarm::Node;
 use shoal_node_core_provision::Destination;
-use shoal_node_core_provision::up::{Report, Server, Survey, checks, control_host, firewall};
-use std::time::Duration;
+use shoal_node_core_provision::up::{Report, Server, Survey, checks, control_host};
 
-const REJOIN_TIMEOUT: Duration = Duration::from_secs(90);
 const NO_NODES_FIX: &str = "name one of its managers too, and make sure that most managers run; or omit this host.
 If addresses or firewalls have changed, name all managers.
 If half of the managers or more were reinstalled, first run `shoal swarm init --force-new-cluster` on one of the others.
@@ -34,9 +31,8 @@ pub(super) async fn take(hosts: &mut Vec<Host>, report: &mut Report) -> Result<S
     };
     if let Some(host) = control_host(&survey.servers).map(|index| &hosts[index]) {
         let mut nodes = host.get::<Vec<Node>>("/nodes").await;
-        if nodes.is_err() && admit_moved_members(hosts, &survey).await? {
-            host.report("waiting for a leader");
-            nodes = retry(REJOIN_TIMEOUT, async || host.get::<Vec<Node>>("/nodes").await).await;
+        if rejoin::reconnect(hosts, host, &survey, nodes.as_deref().ok()).await? {
+            nodes = host.get("/nodes").await;
             survey.servers = all(hosts, async |_, host| examine(host).await).await?;
         }
         survey.nodes = nodes.map_err(|error| {
@@ -66,21 +62,6 @@ pub(super) async fn take(hosts: &mut Vec<Host>, report: &mut Report) -> Result<S
         }
     }
     Ok(survey)
-}
-
-/// The plan that opens firewalls to new addresses needs a leader, which those firewalls may prevent. Returns whether any did.
-async fn admit_moved_members(hosts: &[Host], survey: &Survey) -> Result<bool> {
-    let opened = all(hosts, async |index, host| {
-        let server = &survey.servers[index];
-        let moved = firewall::shut_out(survey, server);
-        if !moved.is_empty() {
-            host.report("admitting the other nodes while this command runs");
-            ports::admit_members(host, survey, server, &moved).await?;
-        }
-        Ok(!moved.is_empty())
-    })
-    .await?;
-    Ok(opened.contains(&true))
 }
 
 async fn examine(host: &Host) -> Result<Server> {

@@ -1,6 +1,6 @@
 //! Managers among themselves.
 
-use super::{Candidate, ServerState, to_status};
+use super::{Candidate, ServerState, Sighting, to_status};
 use crate::error;
 use crate::manager::Manager;
 use crate::peers::LEADER;
@@ -14,6 +14,7 @@ use shoal_api_wire::membership::{
 use shoal_api_wire::removed;
 use shoal_raft_consensus::ProposeError;
 use shoal_raft_objects::{NodeId, Proposal, RaftId, codec};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -96,10 +97,28 @@ impl Membership for Service {
         // A revoked certificate is answered too: that is how a former manager learns of a recovery.
         let node = self.0.named(request.extensions())?.node;
         let manager = self.0.manager()?;
-        if self.0.manager_caller(request.extensions()).is_ok() {
-            let addr = request.into_inner().addr;
-            // Nobody listens while the node starts or stops; the caller asks again.
-            let _ = self.0.callers.send(Candidate { node, addr });
+        let by_manager = self.0.manager_caller(request.extensions()).is_ok();
+        let source = ServerState::addr(request.extensions());
+        let LocateRequest { addr, dialed } = request.into_inner();
+        // Nobody listens while the node starts or stops; the caller asks again.
+        let report = |sighting| drop(self.0.callers.send(sighting));
+        if !dialed.is_empty() && dialed != manager.ledger.consensus().me().addr {
+            report(Sighting::Dialed {
+                addr: dialed,
+                by_manager,
+            });
+        }
+        if by_manager {
+            // Behind NAT, the caller may not know that its address was replaced.
+            let observed = source
+                .zip(addr.parse::<SocketAddr>().ok())
+                .map(|(source, own)| SocketAddr::new(source.ip().to_canonical(), own.port()).to_string());
+            for addr in observed.into_iter().chain([addr]) {
+                report(Sighting::Reported(Candidate {
+                    node: node.clone(),
+                    addr,
+                }));
+            }
         }
         let (consensus, hints) = (manager.ledger.consensus(), &manager.ledger.peers.hints);
         let peers = consensus.members().into_iter().map(|member| member.peer);

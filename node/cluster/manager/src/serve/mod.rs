@@ -53,6 +53,15 @@ pub struct Candidate {
     pub addr: String,
 }
 
+/// Evidence of a manager's address.
+#[derive(Clone)]
+pub enum Sighting {
+    /// Reported by that manager or by an admin, and not verified.
+    Reported(Candidate),
+    /// A node has reached this manager at `addr`.
+    Dialed { addr: String, by_manager: bool },
+}
+
 /// What all services of one listener share.
 pub struct ServerState {
     credentials: Credentials,
@@ -63,7 +72,7 @@ pub struct ServerState {
     /// Asks this node's agent to fetch a new certificate.
     poke: Box<dyn Fn() + Send + Sync>,
     /// Told of managers that call and say where they are.
-    callers: broadcast::Sender<Candidate>,
+    callers: broadcast::Sender<Sighting>,
     /// Connections for cluster calls that their nodes may resume.
     pipes: Acceptor,
 }
@@ -71,7 +80,7 @@ pub struct ServerState {
 impl ServerState {
     pub fn new(
         credentials: Credentials,
-        callers: broadcast::Sender<Candidate>,
+        callers: broadcast::Sender<Sighting>,
         poke: Box<dyn Fn() + Send + Sync>,
     ) -> Arc<Self> {
         Arc::new(Self {

@@ -52,9 +52,14 @@ impl Swarm {
     }
 
     /// The state in a backup.
-    pub async fn read_backup(key: &str, pieces: BoxStream<Result<Bytes>>) -> Result<shoal_raft_consensus::State> {
+    pub async fn read_backup(
+        key: &str,
+        pieces: BoxStream<Result<Bytes>>,
+    ) -> Result<shoal_raft_consensus::State> {
         let input = StreamReader::new(pieces.map_err(std::io::Error::other));
-        backup::decode(input, &parse_key(key)?).await.map_err(Error::internal)
+        backup::decode(input, &parse_key(key)?)
+            .await
+            .map_err(Error::internal)
     }
 
     /// Nothing is written before the whole backup has proved authentic.

@@ -11,7 +11,7 @@ use shoal_node_agent::{Agent, ManagerPeer};
 use shoal_node_drivers_certs::{Credentials, Files};
 use shoal_node_manager::Manager;
 use shoal_node_manager::Peers;
-use shoal_node_manager::serve::{Candidate, ServerState};
+use shoal_node_manager::serve::{ServerState, Sighting};
 use shoal_raft_objects::Role;
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::net::TcpListener;
@@ -19,7 +19,7 @@ use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
 /// Queued addresses of managers that have called.
-const CALLERS: usize = 16;
+const CALLERS: usize = 64;
 
 /// A node that is a member of a cluster.
 pub(crate) struct Membership {
@@ -39,7 +39,7 @@ pub(crate) struct Membership {
     /// Why there is no manager here though there should be one.
     failure: Mutex<Option<SwarmError>>,
     /// Managers that have called this node, with their addresses.
-    pub(super) callers: broadcast::Sender<Candidate>,
+    pub(super) callers: broadcast::Sender<Sighting>,
     /// The last result of [`super::Swarm::node_addresses`].
     pub(super) last_nodes: Mutex<Vec<shoal_api_wire::engines::Node>>,
     /// One writer of the state file at a time.

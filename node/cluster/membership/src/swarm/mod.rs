@@ -41,6 +41,7 @@ use shoal_node_drivers_certs::UnlockKey;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_manager::Control;
 use shoal_node_manager::host::{Events, Http, LeaderTask};
+use shoal_node_manager::serve::{Candidate, Sighting};
 use shoal_raft_consensus::Timing;
 use shoal_raft_objects::{FeatureLevel, NodeDescription};
 use std::path::PathBuf;
@@ -246,6 +247,16 @@ impl shoal_api_backend::Swarm for Swarm {
     async fn restore(&self, request: RestoreSwarm) -> Result<Restored> {
         let swarm = self.clone();
         finish(tokio::spawn(async move { swarm.restore_cluster(request).await })).await
+    }
+
+    fn suggest_manager(&self, node: String, addr: std::net::SocketAddr) -> Result<()> {
+        let membership = self.membership().ok_or_else(|| self.no_membership())?;
+        let (node, addr) = (node.into(), addr.to_string());
+        let sent = membership
+            .callers
+            .send(Sighting::Reported(Candidate { node, addr }));
+        sent.map(drop)
+            .map_err(|_| Error::unavailable("this node is starting or stopping; try again"))
     }
 
     fn control(&self) -> Result<Arc<dyn ControlPlane>> {

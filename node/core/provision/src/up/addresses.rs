@@ -9,7 +9,7 @@ use shoal_node_core_doctor::cluster::is_encrypted as is_encrypted_cluster;
 use shoal_node_core_network::netplan::other_engines::is_engine_bridge;
 use shoal_node_core_network::underlay::is_private;
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 const CANDIDATES_MAX: usize = 6;
@@ -72,6 +72,23 @@ pub(super) fn of_member(survey: &Survey, server: &Server) -> Option<Ipv4Addr> {
     };
     let dialed = translated(survey, &server.facts).map(|address| address.net.addr());
     Some(dialed.filter(has_moved_to).unwrap_or(advertised))
+}
+
+/// The new addresses of managers that still advertise their old ones, by node id.
+pub fn moved_managers(survey: &Survey) -> BTreeMap<String, SocketAddrV4> {
+    let moved = |server: &Server| {
+        let swarm = server.swarm()?;
+        swarm
+            .remote_managers
+            .iter()
+            .find(|manager| manager.node_id == swarm.node_id)?;
+        let new = of_member(survey, server).filter(|new| Some(*new) != server.advertised())?;
+        Some((
+            swarm.node_id.clone(),
+            SocketAddrV4::new(new, survey.control_port(server)),
+        ))
+    };
+    survey.servers.iter().filter_map(moved).collect()
 }
 
 /// Whether the cluster encrypts all overlay traffic. A new one does if any of its addresses is public.

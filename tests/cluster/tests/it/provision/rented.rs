@@ -11,6 +11,27 @@ fn rent(provider: Provider, count: usize) -> Servers {
     servers
 }
 
+/// Leaves the hosts only their public addresses in common.
+fn separate(servers: &Servers) {
+    run_ok(servers.world.router("nft").arg(
+        "table ip apart { chain in { type filter hook prerouting priority raw; ip daddr 10.0.0.0/8 drop; }; }",
+    ));
+}
+
+fn replace_public_address(servers: &Servers, number: usize, new: &str) {
+    let old = advertised(servers, number);
+    let nat = run_ok(servers.world.router("nft").arg("list table ip nat"));
+    let nat = [" ", "\n"].iter().fold(nat, |nat, end| {
+        nat.replace(&format!("{old}{end}"), &format!("{new}{end}"))
+    });
+    // With another zone, the router forgets its translations.
+    let zone = new.rsplit('.').next().unwrap();
+    run_ok(servers.world.router("nft").arg(format!(
+        "delete table ip nat\n{nat}\ninsert rule ip apart in ct zone set {zone}"
+    )));
+    servers.configure_ssh(&format!("Host host{number}\nHostName {new}\nHost *"));
+}
+
 fn is_encrypted(servers: &Servers) -> bool {
     servers
         .on(1, "shoal network inspect ingress")
@@ -70,20 +91,13 @@ fn hosts_behind_different_nats_form_an_encrypted_cluster_that_follows_a_new_addr
     for number in [1, 2] {
         servers.on(number, firewall);
     }
-    run_ok(servers.world.router("nft").arg(
-        "table ip apart { chain in { type filter hook prerouting priority raw; ip daddr 10.0.0.0/8 drop; }; }",
-    ));
+    separate(&servers);
     assert!(servers.shoal("swarm up host1 host2").contains("is encrypted"));
     assert_eq!(advertised(&servers, 2), servers.hosts[1].public_address);
     assert!(is_encrypted(&servers));
 
-    // With another zone, the router forgets its translations.
-    let (old, new) = (&servers.hosts[1].public_address, "203.0.113.122");
-    let nat = run_ok(servers.world.router("nft").arg("list table ip nat")).replace(old, new);
-    run_ok(servers.world.router("nft").arg(format!(
-        "delete table ip nat\n{nat}\nadd rule ip apart in ct zone set 1"
-    )));
-    servers.configure_ssh(&format!("Host host2\nHostName {new}\nHost *"));
+    let new = "203.0.113.122";
+    replace_public_address(&servers, 2, new);
     eventually("the node is down", TIMEOUT, || {
         servers.on(1, "shoal node ls").contains("Down").then_some(())
     });
@@ -91,6 +105,13 @@ fn hosts_behind_different_nats_form_an_encrypted_cluster_that_follows_a_new_addr
     eventually("the worker advertises its new address", TIMEOUT, || {
         (advertised(&servers, 2) == new).then_some(())
     });
+
+    replace_public_address(&servers, 1, "203.0.113.121");
+    eventually("the only manager has lost its worker", TIMEOUT, || {
+        servers.on(1, "shoal node ls").contains("Down").then_some(())
+    });
+    servers.shoal("swarm up host1 host2");
+    assert_eq!(advertised(&servers, 1), "203.0.113.121");
 
     servers.release("earlier", "0.4.0", "echo shoald 0.4.0, commit 1; exit");
     servers.refuses(
@@ -254,4 +275,37 @@ fn a_later_firewall_and_another_login_are_taken_over() {
         "{contexts}"
     );
     servers.shoal("node ls");
+}
+
+#[test]
+#[ignore = "takes minutes; tests/run promises"]
+fn managers_behind_nat_regain_their_quorum_at_new_addresses() {
+    let servers = rent(Provider::Google, 3);
+    separate(&servers);
+    servers.shoal("swarm up host1 host2 host3");
+    let restart_at = |numbers: &[usize], prefix: &str| {
+        for number in numbers {
+            replace_public_address(&servers, *number, &format!("{prefix}{number}"));
+        }
+        for number in numbers {
+            servers.on(*number, "systemctl restart shoald");
+        }
+    };
+    let await_managers = |count: usize, prefix: &str| {
+        eventually("the managers are reachable", TIMEOUT * 2, || {
+            let listed = servers.on(1, "shoal node inspect -f '{{.ManagerStatus.Reachability}}@{{.ManagerStatus.Addr}}' host1 host2 host3 || true");
+            (listed
+                .lines()
+                .filter(|line| line.starts_with(&format!("reachable@{prefix}")))
+                .count()
+                == count)
+                .then_some(())
+        });
+    };
+    restart_at(&[2, 3], "203.0.113.12");
+    await_managers(2, "203.0.113.12");
+
+    restart_at(&[1, 2, 3], "203.0.113.13");
+    servers.shoal("swarm up host1 host2 host3");
+    await_managers(3, "203.0.113.13");
 }

@@ -22,6 +22,10 @@ pub(super) async fn locate(
         async move { connect(&credentials, &node, &addr).await }
     });
     let mut client = MembershipClient::new(channel.ok()?);
-    let response = tokio::time::timeout(CALL_TIMEOUT, client.locate(LocateRequest { addr: own })).await;
+    let request = LocateRequest {
+        addr: own,
+        dialed: candidate.addr.clone(),
+    };
+    let response = tokio::time::timeout(CALL_TIMEOUT, client.locate(request)).await;
     Some((candidate, response.ok()?.ok()?.into_inner()))
 }

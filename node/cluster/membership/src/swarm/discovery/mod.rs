@@ -11,15 +11,16 @@ mod link;
 mod locate;
 
 use super::membership::Membership;
-use crate::relocation::ip_of;
+use crate::relocation::{ip_of, translated};
 use link::{Announcement, Link};
 use shoal_api_wire::membership::LocateResponse;
 use shoal_node_agent::ManagerPeer;
-use shoal_node_manager::serve::Candidate;
+use shoal_node_manager::serve::{Candidate, Sighting};
 use shoal_raft_consensus::epoch;
 use shoal_raft_objects::{ClusterId, NodeId, RaftId};
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -50,6 +51,8 @@ struct Search {
     announced: Option<Instant>,
     /// The last manager of a later epoch that was logged.
     reported: Option<NodeId>,
+    /// The address that an admin has reported for this node.
+    expected: Option<String>,
 }
 
 /// Runs until the membership stops.
@@ -69,13 +72,14 @@ pub(super) async fn run(membership: Arc<Membership>) {
         calls: JoinSet::new(),
         announced: None,
         reported: None,
+        expected: None,
     };
     loop {
         tokio::select! {
             () = membership.stop.cancelled() => return,
             _ = ticks.tick() => search.tick().await,
             caller = callers.recv() => if let Ok(caller) = caller {
-                search.try_new(caller);
+                search.on_sighting(caller).await;
             },
             announcement = receive(search.link.as_ref(), &cluster) => match announcement {
                 Ok(announcement) => search.on_announcement(announcement).await,
@@ -171,6 +175,36 @@ impl Search {
         if let Some((node, addr)) = announcement.manager {
             let addr = addr.to_string();
             self.try_new(Candidate { node, addr });
+        }
+    }
+
+    async fn on_sighting(&mut self, sighting: Sighting) {
+        let me = self.membership.credentials.identity().node;
+        match sighting {
+            Sighting::Reported(own) if own.node == me => self.expected = Some(own.addr),
+            Sighting::Reported(other) => self.try_new(other),
+            Sighting::Dialed { addr, by_manager } => {
+                let is_cut_off = self.ticks > EAGER_TICKS
+                    && self.membership.manager().is_some_and(|own| !own.has_leader());
+                // A worker alone must not choose a manager's address.
+                if self.expected.take_if(|expected| *expected == addr).is_some() || (by_manager && is_cut_off)
+                {
+                    self.advertise_behind_nat(&addr).await;
+                }
+            }
+        }
+    }
+
+    async fn advertise_behind_nat(&mut self, addr: &str) {
+        let mut saved = self.membership.saved();
+        if let Some(IpAddr::V4(ip)) = ip_of(addr)
+            && let Some(new) = translated(&saved, ip)
+            && let Some(parts) = self.membership.parts.upgrade()
+        {
+            saved.advertise_addr = new;
+            if let Err(error) = self.membership.relocate(&parts, saved).await {
+                tracing::warn!(%error, "could not save this host's new address");
+            }
         }
     }
 
