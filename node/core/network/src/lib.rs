@@ -13,6 +13,7 @@ pub mod orphans;
 pub mod overlay;
 pub mod resolvconf;
 pub mod underlay;
+pub mod visits;
 
 #[cfg(test)]
 mod mutated;

@@ -35,6 +35,7 @@ mod rules;
 mod store;
 mod sub;
 mod table;
+mod visits;
 mod watch;
 
 pub use allocation::parse_mac;

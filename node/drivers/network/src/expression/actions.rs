@@ -82,10 +82,33 @@ impl Expressions {
             })
     }
 
+    /// Adds the IPv4 source to a dynamic set, or restarts its timeout.
+    pub fn record_source(self, set: &str, with_port: bool) -> Self {
+        let address = self.payload(BASE_NETWORK, super::matches::IP_SOURCE, 4, PART_0);
+        let key = match with_port {
+            true => address.payload(BASE_TRANSPORT, 0, 2, PART_1),
+            false => address,
+        };
+        key.record(set, true)
+    }
+
+    /// Adds the IPv4 target and its port to a dynamic set.
+    pub fn record_target(self, set: &str, restart_timeout: bool) -> Self {
+        self.target(false)
+            .payload(BASE_TRANSPORT, TRANSPORT_TARGET_PORT, 2, PART_1)
+            .record(set, restart_timeout)
+    }
+
+    fn record(self, set: &str, restart_timeout: bool) -> Self {
+        self.add("dynset", |data| {
+            data.put_text(1, set)
+                .put_u32_be(3, restart_timeout.into())
+                .put_u32_be(4, PART_0);
+        })
+    }
+
     /// Lowers the segment size in a TCP SYN to what the routes of both directions carry. The kernel never raises it.
     pub fn clamp_segment_size(self) -> Self {
-        const TCP_FLAGS: u32 = 13;
-        const SYN: u8 = 2;
         const ROUTE_MSS: u32 = 3;
         const HOST_TO_NETWORK: u32 = 1;
         const TCP_OPTION: u32 = 1;

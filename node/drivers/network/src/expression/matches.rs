@@ -7,7 +7,7 @@ use super::*;
 
 const PROTOCOL_ICMP: u8 = 1;
 const PROTOCOL_ICMP6: u8 = 58;
-const IP_SOURCE: u32 = 12;
+pub(super) const IP_SOURCE: u32 = 12;
 const IP_TARGET: u32 = 16;
 const IP6_SOURCE: u32 = 8;
 const IP6_TARGET: u32 = 24;
@@ -48,6 +48,23 @@ impl Expressions {
     pub fn arrives_by_group(self, group: u32) -> Self {
         self.meta(META_IIFGROUP, REGISTER)
             .compare(EQUAL, &group.to_ne_bytes())
+    }
+
+    pub fn arrives_not_by_group(self, group: u32) -> Self {
+        self.meta(META_IIFGROUP, REGISTER)
+            .compare(NOT_EQUAL, &group.to_ne_bytes())
+    }
+
+    /// The route to the packet's source does not use the interface by which it arrived.
+    pub fn reverse_path_differs(self) -> Self {
+        const INTERFACE: u32 = 1;
+        const OF_SOURCE_BY_INPUT: u32 = 1 | 8;
+        self.add("fib", |data| {
+            data.put_u32_be(1, REGISTER)
+                .put_u32_be(2, INTERFACE)
+                .put_u32_be(3, OF_SOURCE_BY_INPUT);
+        })
+        .compare(EQUAL, &[0; 4])
     }
 
     pub fn leaves_by_group(self, group: u32) -> Self {
@@ -258,6 +275,15 @@ impl Expressions {
             .compare(EQUAL, &(kind as u16).to_be_bytes())
             .payload(BASE_LINK, ETHER_HEADER_BYTES + offset, length.into(), REGISTER)
             .compare(EQUAL, &octets(net.addr())[..length.into()])
+    }
+
+    /// TCP's SYN, or the SYN-ACK that accepts it.
+    pub fn handshake(self, is_reply: bool) -> Self {
+        const ACK: u8 = 0x10;
+        self.protocol(libc::IPPROTO_TCP as u8)
+            .payload(BASE_TRANSPORT, TCP_FLAGS, 1, REGISTER)
+            .mask(&[SYN | ACK])
+            .compare(EQUAL, &[if is_reply { SYN | ACK } else { SYN }])
     }
 
     pub fn established(self) -> Self {

@@ -37,6 +37,8 @@ const BASE_LINK: u32 = 0;
 const BASE_NETWORK: u32 = 1;
 const BASE_TRANSPORT: u32 = 2;
 const TRANSPORT_TARGET_PORT: u32 = 2;
+const TCP_FLAGS: u32 = 13;
+const SYN: u8 = 2;
 const EQUAL: u32 = 0;
 const NOT_EQUAL: u32 = 1;
 

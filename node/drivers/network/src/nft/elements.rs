@@ -39,27 +39,27 @@ pub(super) const MAPS: [Map; 4] = [
     },
 ];
 
-const SET_TABLE: u16 = 1;
-const SET_NAME: u16 = 2;
-const SET_FLAGS: u16 = 3;
-const SET_KEY_TYPE: u16 = 4;
-const SET_KEY_LENGTH: u16 = 5;
+pub(super) const SET_TABLE: u16 = 1;
+pub(super) const SET_NAME: u16 = 2;
+pub(super) const SET_FLAGS: u16 = 3;
+pub(super) const SET_KEY_TYPE: u16 = 4;
+pub(super) const SET_KEY_LENGTH: u16 = 5;
 const SET_DATA_TYPE: u16 = 6;
 const SET_DATA_LENGTH: u16 = 7;
-const SET_ID: u16 = 10;
+pub(super) const SET_ID: u16 = 10;
 const FLAG_MAP: u32 = 8;
 const LIST_TABLE: u16 = 1;
 const LIST_SET: u16 = 2;
 const LIST_ELEMENTS: u16 = 3;
 const LIST_ELEMENT: u16 = 1;
-const ELEMENT_KEY: u16 = 1;
+pub(super) const ELEMENT_KEY: u16 = 1;
 const ELEMENT_DATA: u16 = 2;
 
 /// Type numbers by which the `nft` program shows what a map holds; several make one by shifts of six bits.
-const TYPE_ADDRESS: u32 = 7;
+pub(super) const TYPE_ADDRESS: u32 = 7;
 const TYPE_ADDRESS6: u32 = 8;
 const TYPE_PROTOCOL: u32 = 12;
-const TYPE_PORT: u32 = 13;
+pub(super) const TYPE_PORT: u32 = 13;
 
 /// An attribute's length has 16 bits, and an element has less than 64 bytes.
 const ELEMENTS_PER_MESSAGE: usize = 800;
@@ -135,29 +135,37 @@ fn write(request: &mut Request, table: &str, published: &[Published], kind: Kind
 pub(super) fn read(socket: &mut Socket, table: &str) -> Result<Option<BTreeSet<Published>>> {
     let mut all = BTreeSet::new();
     for map in &MAPS {
-        let build = |request: &mut Request| {
-            begin(request, Kind::GetElement, 0);
-            request.put_text(LIST_TABLE, table).put_text(LIST_SET, map.name);
+        let Some(published) = list(socket, table, map.name, |element| parse(element, map))? else {
+            return Ok(None);
         };
-        let messages = match socket.dump(build, &format!("read published ports of nftables table {table}")) {
-            Ok(messages) => messages,
-            Err(e) if e.is_not_found() => return Ok(None),
-            Err(e) => return Err(e),
-        };
-        for message in messages.iter().filter(|m| m.kind == Kind::NewElement.number()) {
-            let Some(list) = message.attributes(HEAD_BYTES).nested(LIST_ELEMENTS) else {
-                continue;
-            };
-            for (_, element) in list.iter() {
-                match parse(Attributes(element), map) {
-                    Some(published) => all.insert(published),
-                    // Not of our making: the table is written anew.
-                    None => return Ok(None),
-                };
-            }
-        }
+        all.extend(published);
     }
     Ok(Some(all))
+}
+
+/// Returns `None` if the set is missing, or has an element that is not ours.
+pub(super) fn list<T>(
+    socket: &mut Socket,
+    table: &str,
+    set: &str,
+    parse: impl Fn(Attributes<'_>) -> Option<T>,
+) -> Result<Option<Vec<T>>> {
+    let build = |request: &mut Request| {
+        begin(request, Kind::GetElement, 0);
+        request.put_text(LIST_TABLE, table).put_text(LIST_SET, set);
+    };
+    let messages = match socket.dump(build, &format!("read set {set} of nftables table {table}")) {
+        Err(e) if e.is_not_found() => return Ok(None),
+        messages => messages?,
+    };
+    let lists = messages
+        .iter()
+        .filter(|message| message.kind == Kind::NewElement.number())
+        .filter_map(|message| message.attributes(HEAD_BYTES).nested(LIST_ELEMENTS));
+    Ok(lists
+        .flat_map(Attributes::iter)
+        .map(|(_, element)| parse(Attributes(element)))
+        .collect())
 }
 
 /// Each part of a key fills a multiple of four bytes.

@@ -11,10 +11,12 @@ mod orphans;
 mod resolver;
 mod ruleset;
 mod user;
+mod visits;
 mod watch;
 
 use parking_lot::Mutex;
 use shoal_node_core_network::netplan::{Change, Rules};
+use shoal_node_core_network::visits::Ages;
 
 use crate::error::{Error, Result};
 use crate::netlink::{Family, Request, Socket};
@@ -113,6 +115,18 @@ impl Nft {
             Err(e) if !e.is_not_found() => Err(e),
             _ => Ok(()),
         }
+    }
+
+    /// Lists recent clients whose replies would not leave by the interface by which they came.
+    pub fn stray_clients(&self) -> Result<Vec<std::net::Ipv4Addr>> {
+        let found = visits::read(&mut self.state.lock().socket, &self.table, &visits::STRAYS)?;
+        Ok(found.keys().map(|client| *client.ip()).collect())
+    }
+
+    /// Returns when the containers behind published ports were last tried, and when they last accepted a connection.
+    pub fn handshakes(&self) -> Result<(Ages, Ages)> {
+        let read = |set| visits::read(&mut self.state.lock().socket, &self.table, &set);
+        Ok((read(visits::TRIED)?, read(visits::ACCEPTED)?))
     }
 
     /// Whether other daemons have tables here.
@@ -236,6 +250,7 @@ impl Nft {
         message::delete_table(&mut request, &self.table);
         message::add_table(&mut request, &self.table);
         elements::add_maps(&mut request, &self.table);
+        visits::add_sets(&mut request, &self.table);
         for chain in ruleset::CHAINS {
             message::add_chain(&mut request, &self.table, chain);
         }

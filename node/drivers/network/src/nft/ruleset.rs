@@ -3,11 +3,13 @@
 //! ```text
 //!   prerouting  raw      what comes over a bridge for 127.0.0.0/8 is dropped: route_localnet would let it in. What comes
 //!                        from elsewhere for a container's own address is dropped, whatever is published
+//!   prerouting  dstnat   clients that cannot get a reply are recorded
 //!   prerouting  dstnat ┐ for the host itself and in a map of published ports: to the container
 //!   output      dstnat ┘
 //!   forward     mangle   to and from containers: TCP's segment size is lowered to the routes' MTU
 //!   forward     filter   to a bridge: answers, published ports, own bridge; all else is dropped. from a bridge: out.
 //!                        between the host's other interfaces: nothing, where forwarding was switched on for containers
+//!   forward     last     TCP handshakes of published ports are recorded
 //!   postrouting srcnat   from a subnet to elsewhere: the host's address. To a published port of the own bridge, or from
 //!                        127.0.0.1: the bridge's address, so that answers come back this way
 //! ```
@@ -33,10 +35,12 @@ pub(super) const HOOK_OUTPUT: u32 = 3;
 pub(super) const HOOK_POSTROUTING: u32 = 4;
 
 const GUARD: &str = "guard";
+const OBSERVE: &str = "observe";
 const ARRIVE: &str = "arrive";
 const LOCAL: &str = "local";
 const CLAMP: &str = "clamp";
 const FORWARD: &str = "forward";
+const HANDSHAKES: &str = "handshakes";
 const LEAVE: &str = "leave";
 
 pub(super) const CHAINS: &[Chain] = &[
@@ -45,6 +49,13 @@ pub(super) const CHAINS: &[Chain] = &[
         kind: "filter",
         hook: HOOK_PREROUTING,
         priority: -300,
+    },
+    // Before the ingress table, whose redirects end the NAT chains.
+    Chain {
+        name: OBSERVE,
+        kind: "nat",
+        hook: HOOK_PREROUTING,
+        priority: -102,
     },
     Chain {
         name: ARRIVE,
@@ -69,6 +80,12 @@ pub(super) const CHAINS: &[Chain] = &[
         kind: "filter",
         hook: HOOK_FORWARD,
         priority: 0,
+    },
+    Chain {
+        name: HANDSHAKES,
+        kind: "filter",
+        hook: HOOK_FORWARD,
+        priority: 200,
     },
     Chain {
         name: LEAVE,
@@ -119,6 +136,12 @@ pub(super) fn published() -> Vec<Rule> {
         list.add(CLAMP, "MSS from containers".into(), from.clamp_segment_size());
         let to = Expressions::new().leaves_by_group(CONTAINERS_GROUP);
         list.add(CLAMP, "MSS to containers".into(), to.clamp_segment_size());
+    }
+    for (what, rule) in super::visits::handshake_rules() {
+        list.add(HANDSHAKES, what, rule);
+    }
+    for (what, rule) in super::visits::stray_rules() {
+        list.add(OBSERVE, what, rule);
     }
     for chain in [ARRIVE, LOCAL] {
         if chain == ARRIVE {

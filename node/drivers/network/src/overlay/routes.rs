@@ -27,6 +27,10 @@ pub(crate) const TO_TABLE: u8 = 1;
 const PRIORITY_MAX: u32 = 20_000;
 /// Leaves room for rules that are added without a priority, whose order would be reversed at 0.
 const PRIORITY_MIN: u32 = 5;
+/// A table that is consulted after the host's own, without a mark. Even a loose `rp_filter` needs some route to a visitor, and
+/// a node in a private network may have no default route.
+const FALLBACK: u32 = 0x5aff_ffff;
+const FALLBACK_PRIORITY: u32 = 40_000;
 const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_REPLACE as u16;
 
 /// A route of ours: table, target, gateway. A target on the link is its own gateway.
@@ -151,6 +155,7 @@ fn planned_routes(ingress: &Ingress) -> BTreeSet<Route> {
     let mut planned: BTreeSet<Route> = tasks
         .map(|(task, gateway)| (main, IpNet::from(*task), *gateway))
         .collect();
+    planned.insert((FALLBACK, everywhere(false), Ipv4Addr::UNSPECIFIED.into()));
     for (gateway, peer) in &ingress.peers {
         planned.insert((peer.mark, everywhere(false), (*gateway).into()));
         planned.extend(
@@ -177,13 +182,14 @@ fn leading_priority(rules: &[Message], v6: bool) -> u32 {
 }
 
 fn planned_rules(ingress: &Ingress, priority: u32) -> impl Iterator<Item = Rule> + '_ {
-    ingress.peers.values().flat_map(move |peer| {
+    let of_peers = ingress.peers.values().flat_map(move |peer| {
         let families = [Some(false), peer.address6.map(|_| true)];
         families
             .into_iter()
             .flatten()
             .map(move |v6| (v6, ingress.bridge.clone(), peer.mark, KERNEL, priority))
-    })
+    });
+    of_peers.chain([(false, ingress.bridge.clone(), FALLBACK, KERNEL, FALLBACK_PRIORITY)])
 }
 
 fn everywhere(v6: bool) -> IpNet {
@@ -242,7 +248,7 @@ fn write_route(request: &mut Request, kind: u16, flags: u16, route: &Route, inde
 fn parse_rule(message: &Message, v6: bool) -> Option<Rule> {
     let attributes = message.attributes(RULE_HEAD_BYTES);
     let protocol = *attributes.get(RULE_PROTOCOL)?.first()?;
-    let mark = attributes.u32(RULE_FWMARK)?;
+    let mark = attributes.u32(RULE_FWMARK).unwrap_or(FALLBACK);
     let ours = matches!(protocol, PROTOCOL | KERNEL) && mark.to_be_bytes()[0] == PROTOCOL;
     let priority = attributes.u32(RULE_PRIORITY)?;
     if !ours || attributes.u32(RULE_TABLE) != Some(mark) {
@@ -265,7 +271,9 @@ fn write_rule(request: &mut Request, kind: u16, flags: u16, (v6, name, mark, pro
     request
         .put_text(RULE_IIFNAME, name)
         .put_u32(RULE_PRIORITY, *priority)
-        .put_u32(RULE_FWMARK, *mark)
         .put_u32(RULE_TABLE, *mark)
         .put_u8(RULE_PROTOCOL, *protocol);
+    if *mark != FALLBACK {
+        request.put_u32(RULE_FWMARK, *mark);
+    }
 }

@@ -230,6 +230,8 @@ impl System {
         );
         let firewall = self.networks.firewall_warnings();
         out.extend(firewall.iter().map(|text| format!("WARNING: {text}")));
+        let visitors = self.networks.visitor_warnings();
+        out.extend(visitors.iter().map(|text| format!("WARNING: {text}")));
         let conflicts = self.networks.conflicts();
         out.extend(conflicts.iter().map(|conflict| format!("WARNING: {conflict}")));
         if out.is_empty() { Slice::nil() } else { out.into() }

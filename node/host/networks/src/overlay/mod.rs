@@ -243,6 +243,10 @@ impl OverlayNetwork {
 }
 
 impl NetworkTable {
+    pub(crate) fn ingress_plan(&self) -> Option<Arc<shoal_node_core_network::overlay::Ingress>> {
+        self.inner.overlay.now.lock().plan()?.ingress.clone()
+    }
+
     /// Applies the whole plan to the kernel. `is_check`: the plan has not changed, so any difference is damage.
     fn apply(&self, plan: &OverlayPlan, recheck: bool, is_check: bool) -> Result<()> {
         let state = &self.inner.overlay;
