@@ -47,7 +47,9 @@ fn backups(api: &Backends) -> Result<&dyn Backups, Error> {
 }
 
 async fn data(State(api): Api, params: Params) -> Answer {
-    Ok(reply::json(&backups(&api)?.data(params.get("name"), false).await?))
+    Ok(reply::json(
+        &backups(&api)?.data(params.get("name"), false).await?,
+    ))
 }
 
 async fn versions(State(api): Api, params: Params) -> Answer {
@@ -129,7 +131,10 @@ async fn restore_data(State(api): Api, headers: HeaderMap, body: Body) -> Answer
 }
 
 async fn content(State(api): Api, params: Params) -> Answer {
-    let at = Some(params.get("at")).filter(|at| !at.is_empty()).map(str::parse).transpose();
+    let at = Some(params.get("at"))
+        .filter(|at| !at.is_empty())
+        .map(str::parse)
+        .transpose();
     let at = at.map_err(|_| Error::invalid("invalid parameter at: expected Unix seconds"))?;
     let request = RestoreData {
         name: required(&params, "name")?,

@@ -63,7 +63,11 @@ const OF_NODES: &str = "nodes/";
 impl Source {
     /// The counts that its volumes must have reached. Forgetting a volume's identity accepts older data.
     pub fn required_counts(&self) -> crate::transfer::BackupCounts {
-        let mut counts = self.last.as_ref().map(|last| last.counts.clone()).unwrap_or_default();
+        let mut counts = self
+            .last
+            .as_ref()
+            .map(|last| last.counts.clone())
+            .unwrap_or_default();
         counts.retain(|name, _| self.identities.contains_key(name));
         counts
     }

@@ -44,7 +44,12 @@ impl Jobs {
         let session = self.session(&job.repository);
         match job.operation {
             Operation::Version => report.restic_version = self.version().await?,
-            Operation::Backup(backup) => report = self.back_up(vec![(job.repository.clone(), backup)]).await.remove(0)?,
+            Operation::Backup(backup) => {
+                report = self
+                    .back_up(vec![(job.repository.clone(), backup)])
+                    .await
+                    .remove(0)?
+            }
             Operation::BackupAll(all) => report.parts = self.back_up(all).await,
             Operation::Snapshots => report.snapshots = session.await?.snapshots().await?,
             Operation::Forget { ids, prune } => session.await?.forget(&ids, prune).await?,
@@ -61,7 +66,8 @@ impl Jobs {
                     Some((name, found?))
                 };
                 report.identities =
-                    crate::error::blocking(move || Ok(names.into_iter().filter_map(identify).collect())).await?;
+                    crate::error::blocking(move || Ok(names.into_iter().filter_map(identify).collect()))
+                        .await?;
             }
             Operation::Restore {
                 snapshot,
@@ -69,9 +75,12 @@ impl Jobs {
                 volumes,
                 stack,
             } => {
-                report = Box::pin(self.restore_at_once(&job.repository, &snapshot, volumes, stack, force)).await?;
+                report =
+                    Box::pin(self.restore_at_once(&job.repository, &snapshot, volumes, stack, force)).await?;
             }
-            Operation::Versions(step) => report = Box::pin(self.run_version_job(&job.repository, step)).await?,
+            Operation::Versions(step) => {
+                report = Box::pin(self.run_version_job(&job.repository, step)).await?
+            }
             Operation::ReadDump { .. } | Operation::Read { .. } => {
                 return Err(JobError::new(FailureKind::Other, "a dump is read as a stream"));
             }

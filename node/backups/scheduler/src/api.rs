@@ -6,9 +6,9 @@ use crate::turns::Work;
 use crate::{Scheduler, now};
 use async_trait::async_trait;
 use shoal_api_backend::{Backups, BoxStream, Bytes, Error, Result};
-use shoal_api_types::backup::{KeptCopy, RemoveKept, RestoreData, 
-    AddTarget, CheckBackups, DataList, RecoverRequest, Recovered, RestoreBackup, RunBackups, Secret, SnapshotSummary, Source,
-    SourceStatus, TargetSummary, UpdateTarget,
+use shoal_api_types::backup::{
+    AddTarget, CheckBackups, DataList, KeptCopy, RecoverRequest, Recovered, RemoveKept, RestoreBackup,
+    RestoreData, RunBackups, Secret, SnapshotSummary, Source, SourceStatus, TargetSummary, UpdateTarget,
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::share_repository;
@@ -99,7 +99,11 @@ impl Backups for Scheduler {
     }
 
     async fn dump(&self, name: &str, snapshot: &str) -> Result<BoxStream<Result<Bytes>>> {
-        let request = RestoreData { name: name.into(), version: snapshot.into(), ..RestoreData::default() };
+        let request = RestoreData {
+            name: name.into(),
+            version: snapshot.into(),
+            ..RestoreData::default()
+        };
         self.read_version(request, true).await
     }
 

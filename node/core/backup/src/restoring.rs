@@ -25,7 +25,7 @@ pub fn check(request: &RestoreData) -> Result<(), &'static str> {
         _ if request.cancel && *request != bare => "--cancel takes only a name",
         _ if request.at.is_some() && !request.version.is_empty() => "give either --at or --version",
         _ if !is_plain(&request.path) || !is_plain(&request.as_name) => "a path must not contain ..",
-        _ if !request.path.is_empty() && !(request.as_name.is_empty() && request.node.is_empty()) => {
+        _ if !request.path.is_empty() && (!request.as_name.is_empty() || !request.node.is_empty()) => {
             "a single path is restored into the live data, without --as and --node: fetch it with -o instead"
         }
         _ if request.discard_live && !(request.as_name.is_empty() && request.path.is_empty()) => {

@@ -11,8 +11,8 @@
 mod advice;
 mod backups;
 mod codes;
-mod history;
 pub mod containers;
+mod history;
 pub mod host;
 mod ingress;
 mod list;
@@ -27,8 +27,8 @@ mod standbys;
 #[cfg(test)]
 mod tests;
 pub mod tracker;
-pub mod unsaved;
 mod unprotected;
+pub mod unsaved;
 
 pub use backups::Backups;
 pub use list::{ClusterView, Input, Response, list};

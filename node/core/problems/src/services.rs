@@ -20,7 +20,11 @@ const DEPLOY_TIME: Duration = Duration::from_secs(60);
 
 impl Context<'_> {
     pub fn service(&self, service: &Service) -> Vec<Problem> {
-        if let Some(hold) = service.restoring.as_ref().filter(|hold| !hold.plan.steps.is_empty()) {
+        if let Some(hold) = service
+            .restoring
+            .as_ref()
+            .filter(|hold| !hold.plan.steps.is_empty())
+        {
             let (severity, state) = match hold.failure.is_empty() {
                 true => (Severity::Warning, "is under way"),
                 false => (Severity::Error, "could not be finished"),
@@ -30,14 +34,19 @@ impl Context<'_> {
                 kind: ProblemKind::Service,
                 name: service.spec.name.clone(),
                 object_id: service.id.to_string(),
-                stack: stack_of(|key| service.spec.labels.get(key).map(String::as_str)).unwrap_or_default().into(),
+                stack: stack_of(|key| service.spec.labels.get(key).map(String::as_str))
+                    .unwrap_or_default()
+                    .into(),
                 severity,
                 detail: hold.failure.clone(),
                 hint: match hold.failure.is_empty() {
                     true => "wait until the restore has ended".into(),
                     false => hold.plan.command.clone(),
                 },
-                ..RESTORE_UNFINISHED.because(format!("it is stopped for a restore of {}, which {state}", hold.plan.name))
+                ..RESTORE_UNFINISHED.because(format!(
+                    "it is stopped for a restore of {}, which {state}",
+                    hold.plan.name
+                ))
             }];
         }
         let mode = service.spec.mode.kind();

@@ -120,7 +120,9 @@ impl Session {
         let mut command = self.reading(&["restore", "--sparse"]);
         let (parent, entry) = path.rsplit_once('/').unwrap_or(("", path));
         if !entry.is_empty() {
-            let literal = entry.chars().flat_map(|c| r"\*?[".contains(c).then_some('\\').into_iter().chain([c]));
+            let literal = entry
+                .chars()
+                .flat_map(|c| r"\*?[".contains(c).then_some('\\').into_iter().chain([c]));
             command.arg(format!("--include=/{}", String::from_iter(literal)));
         }
         // Each host assigns its own labels. SELinux refuses to remove one, or to set one that its policy lacks.

@@ -37,7 +37,7 @@ pub(crate) fn add_target(host: &Host, dir: &Path) {
     );
 }
 
-fn single_host(world: &mut World) -> Host {
+pub(crate) fn single_host(world: &mut World) -> Host {
     let mut host = world.host();
     host.install(Tool::Restic);
     host.start();
@@ -45,7 +45,7 @@ fn single_host(world: &mut World) -> Host {
     host
 }
 
-fn await_source(host: &Host, name: &str, is_wanted: impl Fn(&Source) -> bool) -> Source {
+pub(crate) fn await_source(host: &Host, name: &str, is_wanted: impl Fn(&Source) -> bool) -> Source {
     eventually(&format!("the source {name} is as expected"), LIMIT, || {
         std::thread::sleep(Duration::from_millis(200));
         let all: Vec<SourceStatus> =
@@ -56,7 +56,7 @@ fn await_source(host: &Host, name: &str, is_wanted: impl Fn(&Source) -> bool) ->
     })
 }
 
-fn snapshots(host: &Host, name: &str) -> Vec<String> {
+pub(crate) fn snapshots(host: &Host, name: &str) -> Vec<String> {
     let response = host.api("GET", &format!("/shoal/backups/snapshots?name={name}"), None);
     let all: Vec<SnapshotSummary> =
         serde_json::from_slice(&response.body).unwrap_or_else(|_| panic!("{}", response.text()));

@@ -429,7 +429,13 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-core-backup",
-        &["api-types", "raft-objects", "node-core-schedule"],
+        &[
+            "api-types",
+            "raft-objects",
+            "raft-store",
+            "node-core-cluster",
+            "node-core-schedule",
+        ],
     ),
     (
         "node-core-ingress",

@@ -43,8 +43,9 @@ impl ServiceActions for Control {
         loop {
             let state = ledger.current().await?;
             let service = find_service(&state, id)?;
-            restore_hold::check_free(&service)
-                .map_err(|why| Error::conflict(format!("could not {verb} service {}: {why}", service.spec.name)))?;
+            restore_hold::check_free(&service).map_err(|why| {
+                Error::conflict(format!("could not {verb} service {}: {why}", service.spec.name))
+            })?;
             let next = stopping::request(&state, &service, command, ledger.now()).map_err(|why| {
                 Error::invalid(format!("could not {verb} service {}: {why}", service.spec.name))
             })?;

@@ -5,10 +5,10 @@ use super::records::{self, changed};
 use super::{Replica, prototypes};
 use crate::task::{is_lost, is_on_lost_node, occupies};
 use shoal_api_types::backup::Subject;
+use shoal_node_core_host::data::host_path;
 use shoal_raft_objects::{CopyState, Node, NodeId, Task, Volume, VolumeUser, Write};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
-use shoal_node_core_host::data::host_path;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -153,11 +153,17 @@ impl<'a> Restore<'a> {
         }
         let mut followers = Vec::new();
         let left = state.volumes().iter().filter(|copy| {
-            copy.state == CopyState::Current && copy.node.as_str() == self.subject.node_id && !self.volumes.contains(&copy.name)
+            copy.state == CopyState::Current
+                && copy.node.as_str() == self.subject.node_id
+                && !self.volumes.contains(&copy.name)
         });
         for copy in left.filter(|copy| copy.node != *node || copy.missing) {
             if self.covers(&copy.name) && copy.node != *node {
-                followers.extend(records::hand_over(state, (&copy.name, &copy.node), (&copy.name, node)));
+                followers.extend(records::hand_over(
+                    state,
+                    (&copy.name, &copy.node),
+                    (&copy.name, node),
+                ));
             } else if self.is_dispensable(&copy.name) {
                 all.push(changed(state, &copy.name, &copy.node, CopyState::Released));
             }
@@ -178,7 +184,10 @@ impl<'a> Restore<'a> {
     fn is_dispensable(&self, name: &String) -> bool {
         let mut mounts = self.members.iter().flat_map(|task| task.spec.mounts());
         self.subject.excluded.contains(name)
-            || (!name.starts_with('/') && mounts.any(|mount| mount.source == *name && host_path(mount).is_some_and(|path| self.covers(path))))
+            || (!name.starts_with('/')
+                && mounts.any(|mount| {
+                    mount.source == *name && host_path(mount).is_some_and(|path| self.covers(path))
+                }))
     }
 
     /// Fails if a member will wait for data that the snapshot lacks and that is not on `node`.

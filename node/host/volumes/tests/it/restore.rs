@@ -66,7 +66,11 @@ fn a_start_finishes_an_interrupted_publication() {
 /// Fills and locks restore `id`, with one file in each volume or folder.
 fn fill(node: &Node, id: i64, names: &[&str], replace: Replace) -> Restoring {
     let restoring = node.table.restoring(Some(id)).unwrap();
-    let wanted = |name: &&str| Wanted { name: name.to_string(), replace, ..Wanted::default() };
+    let wanted = |name: &&str| Wanted {
+        name: name.to_string(),
+        replace,
+        ..Wanted::default()
+    };
     let copies = restoring.add(names.iter().map(wanted).collect(), true).unwrap();
     restoring.lock(vec![format!("user{id}")]).unwrap();
     restoring.prepare(&copies).unwrap();
@@ -93,17 +97,28 @@ fn an_interrupted_switch_is_finished_and_keeps_one_version() {
     for restoring in node.table.abandoned_restores().unwrap() {
         assert_eq!(restoring.settle().unwrap().len(), 1);
     }
-    assert_eq!(["data", "wal", "data.until2", "wal.until2"].map(|name| node.read(name)), ["2", "2", "1", "1"]);
+    assert_eq!(
+        ["data", "wal", "data.until2", "wal.until2"].map(|name| node.read(name)),
+        ["2", "2", "1", "1"]
+    );
     let kept = node.table.kept().unwrap();
     assert_eq!(Vec::from_iter(kept.iter().map(|copy| copy.until)), [2; 3]);
-    assert_eq!(std::fs::read_to_string(format!("{}/file", kept[0].location)).unwrap(), "1");
+    assert_eq!(
+        std::fs::read_to_string(format!("{}/file", kept[0].location)).unwrap(),
+        "1"
+    );
 }
 
 #[test]
 fn an_interrupted_discard_starts_nothing_until_the_next_restore() {
     let node = Node::new();
     node.restore(&["data"], "old");
-    assert!(fill(&node, 1, &["data"], Replace::Discard).settle().unwrap().is_empty());
+    assert!(
+        fill(&node, 1, &["data"], Replace::Discard)
+            .settle()
+            .unwrap()
+            .is_empty()
+    );
     let node = node.restarted();
     assert!(node.names().is_empty() && node.table.abandoned_restores().unwrap().is_empty());
     let next = fill(&node, 2, &["data"], Replace::Keep);
@@ -129,8 +144,24 @@ fn a_path_cannot_leave_its_volume() {
     let node = Node::new();
     node.restore(&["data"], "old");
     std::os::unix::fs::symlink(node.dir.path(), node.table.path("data").join("link")).unwrap();
-    for (name, path) in [("data", "link/file"), ("data", "../file"), (node.dir.path().to_str().unwrap(), "")] {
-        let wanted = Wanted { name: name.into(), path: path.into(), replace: Replace::Keep, ..Wanted::default() };
-        assert!(node.table.restoring(None).unwrap().add(vec![wanted], true).is_err(), "{name} {path}");
+    for (name, path) in [
+        ("data", "link/file"),
+        ("data", "../file"),
+        (node.dir.path().to_str().unwrap(), ""),
+    ] {
+        let wanted = Wanted {
+            name: name.into(),
+            path: path.into(),
+            replace: Replace::Keep,
+            ..Wanted::default()
+        };
+        assert!(
+            node.table
+                .restoring(None)
+                .unwrap()
+                .add(vec![wanted], true)
+                .is_err(),
+            "{name} {path}"
+        );
     }
 }
