@@ -78,7 +78,7 @@ fn args(command: Command) -> Command {
     ];
     let cancel = switch(
         "cancel",
-        "Give up an unfinished restore; the services that it has stopped stay stopped",
+        "Give up an unfinished restore; its services stay stopped if data may have changed",
     );
     command
         .arg(name_arg())

@@ -1,4 +1,4 @@
-//! Counts each volume's backups on its own disk, so that an earlier image of that disk supersedes no newer snapshot.
+//! Counts the backups of each volume and host folder on its own disk, so that an earlier image of that disk supersedes no newer snapshot.
 
 use crate::Jobs;
 use crate::error::{Result, blocking, failed};
@@ -18,16 +18,10 @@ impl Jobs {
     /// A saved snapshot is good even if it cannot be counted.
     pub(crate) async fn count_backup(&self, result: &mut Result<JobReport>) {
         let Ok(report) = result else { return };
-        let volumes: Vec<String> = report
-            .identities
-            .keys()
-            .filter(|name| !name.starts_with('/'))
-            .cloned()
-            .collect();
-        for name in volumes {
+        for name in Vec::from_iter(report.identities.keys().cloned()) {
             let (table, volume) = (self.engine.volumes.table().clone(), name.clone());
             match blocking(move || table.count_backup(&volume).map_err(failed("save the count"))).await {
-                Ok(count) => drop(report.counts.insert(name, count)),
+                Ok(count) => report.counts.extend(count.map(|count| (name, count))),
                 Err(error) => tracing::warn!(volume = name, %error, "could not count a backup"),
             }
         }

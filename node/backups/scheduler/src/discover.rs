@@ -6,10 +6,11 @@ use http::Method;
 use serde::de::DeserializeOwned;
 use shoal_api_backend::{ClusterNode, Engines, Error, Result};
 use shoal_api_types::backup::{FailureKind, JobError, Source, SourceKind, Subject};
-use shoal_api_types::container::ContainerSummary;
+use shoal_api_types::container::{ContainerInspect, ContainerSummary};
+use shoal_api_types::labels::BACKUP_EXCLUDE;
 use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_backup::scope::Scope;
-use shoal_node_core_backup::sets::Set;
+use shoal_node_core_backup::sets::{Set, subpaths};
 use shoal_node_core_backup::wanted::Wanted;
 use shoal_node_core_backup::{containers, records, services};
 use shoal_raft_objects::{BackupSource, FeatureLevel};
@@ -145,10 +146,22 @@ impl Scheduler {
             containers: &containers,
             volumes: &volumes,
         };
-        Ok(host.sets())
+        let mut sets = host.sets();
+        for set in &mut sets {
+            for owner in &mut set.owners {
+                // A list of containers shows no subpaths.
+                if owner.labels.contains_key(BACKUP_EXCLUDE) {
+                    let shown: ContainerInspect = self
+                        .get(node, &format!("/containers/{}/json", owner.name))
+                        .await?;
+                    owner.subpaths = subpaths(shown.host_config.mounts.iter());
+                }
+            }
+        }
+        Ok(sets)
     }
 
-    async fn get<T: DeserializeOwned>(&self, node: &ClusterNode, path: &str) -> Result<T> {
+    pub(crate) async fn get<T: DeserializeOwned>(&self, node: &ClusterNode, path: &str) -> Result<T> {
         if node.down {
             return Err(Error::unavailable(format!("node {} is down", node.name)));
         }

@@ -2,10 +2,11 @@
 
 use crate::Scheduler;
 use crate::turns::Work;
-use futures_util::future::{join_all, try_join};
+use futures_util::future::{join_all, try_join3};
 use futures_util::{StreamExt, stream};
 use shoal_api_backend::{Backups, ClusterNode, Result, Standbys};
 use shoal_api_types::backup::{DataList, KeptCopy, Source, StoredSnapshot};
+use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_backup::listing::{Facts, entries};
 use shoal_node_core_backup::records::share_repository;
 use shoal_node_core_backup::sets::Set;
@@ -15,6 +16,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 const NODES_TIMEOUT: Duration = Duration::from_secs(5);
 const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(14);
 const REQUESTS_MAX: usize = 64;
+/// The filter is `{"dangling":["true"]}`.
+const UNUSED: &str = "/volumes?filters=%7B%22dangling%22:%5B%22true%22%5D%7D";
 
 /// The repositories of one target, each by one of its sources.
 #[derive(Default)]
@@ -85,7 +88,13 @@ impl Scheduler {
         for (response, node) in requests.buffered(REQUESTS_MAX).collect::<Vec<_>>().await {
             facts.down.extend(node.down.then(|| node.id.clone()));
             match response {
-                Some((containers, kept)) => {
+                Some((containers, kept, unused)) => {
+                    facts.unused.extend(
+                        unused
+                            .volumes
+                            .into_iter()
+                            .map(|volume| (node.name.clone(), volume)),
+                    );
                     facts.containers.extend(containers);
                     facts.kept.extend(kept);
                 }
@@ -95,12 +104,20 @@ impl Scheduler {
         Ok((facts, silent))
     }
 
-    async fn data_on(&self, node: &ClusterNode, deadline: Instant) -> Option<(Vec<Set>, Vec<KeptCopy>)> {
+    async fn data_on(
+        &self,
+        node: &ClusterNode,
+        deadline: Instant,
+    ) -> Option<(Vec<Set>, Vec<KeptCopy>, VolumeListResponse)> {
         if node.down {
             return None;
         }
-        let both = try_join(self.container_sets(node), self.kept_on(node));
-        timeout_at(deadline, both).await.ok()?.ok()
+        let all = try_join3(
+            self.container_sets(node),
+            self.kept_on(node),
+            self.get(node, UNUSED),
+        );
+        timeout_at(deadline, all).await.ok()?.ok()
     }
 
     /// Gives the target up after its first timeout.

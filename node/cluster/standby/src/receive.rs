@@ -130,7 +130,8 @@ fn spec_of(order: &StandbyOrder, source: Source) -> CopySpec {
         labels: keys::volume_labels(&source.name, source.labels, &stacks),
         name: source.name,
         options: source.options,
-        bytes: source.bytes,
+        // 0 would mean that the size is unknown.
+        bytes: source.bytes.max(1),
     }
 }
 

@@ -91,6 +91,10 @@ pub async fn round(worker: &Worker, mirrors: &mut Mirrors, stopped_tasks: &[Stri
     if point.identities != identities {
         return Err(problem::failed("a volume was replaced while it was copied"));
     }
+    let total_bytes = sources.iter().map(|source| source.bytes).sum();
+    if stopped_tasks.is_empty() {
+        check_size(worker, identities.into_keys().collect(), total_bytes).await?;
+    }
     // Between capture and commit: a disk with this version has the point's writes, and refused rounds cannot catch up.
     let advance = move |table: &VolumeTable| {
         versions
@@ -102,7 +106,7 @@ pub async fn round(worker: &Worker, mirrors: &mut Mirrors, stopped_tasks: &[Stri
         stopped_tasks: stopped_tasks.to_vec(),
         delay_us: point.boot_time.saturating_sub(ready_at).as_micros() as u64,
         freeze_us: point.frozen.as_micros() as u64,
-        total_bytes: sources.iter().map(|source| source.bytes).sum(),
+        total_bytes,
     };
     frames::send(&outgoing, frame(Content::Commit(commit))).await?;
     drop(outgoing);
@@ -111,6 +115,23 @@ pub async fn round(worker: &Worker, mirrors: &mut Mirrors, stopped_tasks: &[Stri
     };
     *mirrors = updated;
     Ok(point)
+}
+
+/// The standby has decided by the `announced` size whether to keep its last point.
+async fn check_size(worker: &Worker, volumes: Vec<String>, announced: u64) -> Result<()> {
+    let measure = move |table: &VolumeTable| volumes.iter().map(|name| bytes_of(table, name)).sum();
+    let bytes: u64 = worker.node.on_disk(measure).await.map_err(problem::failed)?;
+    match rules::is_mass_deletion(announced, bytes) {
+        true => Err(problem::failed(
+            "most of the data was deleted while it was copied",
+        )),
+        false => Ok(()),
+    }
+}
+
+fn bytes_of(table: &VolumeTable, name: &str) -> shoal_api_backend::Result<u64> {
+    let top = std::fs::File::open(table.path(name)).map_err(Error::internal)?;
+    Ok(data_bytes(top.as_fd()))
 }
 
 /// Leaves out missing volumes.
@@ -135,13 +156,12 @@ fn describe_volume(
     version: Option<u64>,
 ) -> shoal_api_backend::Result<Source> {
     let (identity, volume) = (table.identity(name)?, table.get(name)?);
-    let top = std::fs::File::open(table.path(name)).map_err(Error::internal)?;
     Ok(Source {
         name: name.to_owned(),
         identity,
         labels: volume.labels,
         options: volume.options,
-        bytes: data_bytes(top.as_fd()),
+        bytes: bytes_of(table, name)?,
         version,
         volume_version: Some(table.version(name)?),
     })

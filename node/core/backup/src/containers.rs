@@ -7,6 +7,7 @@ use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::labels::BACKUP;
 use shoal_api_types::mount::{MountPoint, MountType};
 use shoal_api_types::volume::Volume;
+use shoal_node_core_cluster::data::groups::take_group;
 use shoal_node_core_cluster::volumes::is_system_path;
 use shoal_raft_objects::VolumeStorage;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 const TASK: &str = "com.docker.swarm.task.id";
 const POD: &str = "io.kubernetes.pod.uid";
-const ANONYMOUS: &str = "com.docker.volume.anonymous";
+pub(crate) const ANONYMOUS: &str = "com.docker.volume.anonymous";
 /// Begins the name of a builder, whose volume is a cache.
 const BUILDER: &str = "buildx_buildkit_";
 
@@ -226,15 +227,7 @@ fn group<'a>(first: &'a Member<'a>, all: impl Iterator<Item = &'a Member<'a>>) -
         let items = member.owner.mounts.iter().map(|mount| &mount.item);
         items.filter(move |item| !(has_label && item.starts_with('/')))
     };
-    let mut others: Vec<_> = all.filter(is_related).collect();
-    let (mut group, mut items) = (vec![first], BTreeSet::from_iter(links(first)));
-    while let Some(index) = others
-        .iter()
-        .position(|other| links(other).any(|item| items.contains(item)))
-    {
-        let member = others.remove(index);
-        items.extend(links(member));
-        group.push(member);
-    }
-    group
+    take_group(first, &mut all.filter(is_related).collect(), |a, b| {
+        links(a).any(|own| links(b).any(|theirs| own == theirs))
+    })
 }

@@ -183,7 +183,7 @@ fn kept(status: &StandbyStatus) -> Option<Problem> {
     (!names.is_empty()).then(|| Problem {
         hint: format!("shoal data ls {0}; save what you need with shoal data restore --as, then: shoal data rm {0} --version ID", status.replica),
         ..OLD_DATA_KEPT.because(format!(
-            "the data from before a failover, restore or reset is kept in {}",
+            "the data from before a failover, restore, reset or mass deletion is kept in {}",
             names.join(", ")
         ))
     })

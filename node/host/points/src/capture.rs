@@ -65,13 +65,6 @@ impl Capture {
             source.choose_method(&scratch, sources.len())?;
             sources.push(source);
         }
-        // Another container may bind a folder by the name that a link leads to.
-        let linked = sources
-            .iter()
-            .filter(|source| source.name.starts_with('/') && source.path.as_os_str() != source.name.as_str());
-        request
-            .volumes
-            .extend(linked.map(|source| source.path.display().to_string()));
         host.has_writers(&request.volumes)?;
         Ok(Self {
             sources,

@@ -4,6 +4,7 @@ use crate::error::{Error, Result, io};
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, StatxFlags};
 use serde::{Deserialize, Serialize};
+use shoal_api_types::transfer::BackupCount;
 use shoal_node_core_host::binds;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -26,6 +27,7 @@ pub(crate) struct HostPath {
     /// Without symbolic links.
     pub real: String,
     pub origin: Origin,
+    pub backups: Option<BackupCount>,
 }
 
 /// The properties of data by which it is recognised after a reboot. An empty one is unknown.
@@ -36,8 +38,8 @@ pub(crate) struct Origin {
     pub stamp: String,
     /// The mount point of its file system.
     pub mount: String,
-    /// The stamp of that file system's root.
-    pub disk: String,
+    /// The mount point that had lost its disk when this data was accepted.
+    pub lost_mount: String,
 }
 
 type Outcome = Result<Option<HostPath>>;
@@ -138,9 +140,10 @@ pub(crate) fn read(path: &str) -> std::io::Result<Option<HostPath>> {
             } else {
                 String::new()
             },
-            disk: stamp(&mount),
             mount,
+            lost_mount: String::new(),
         },
+        backups: crate::version::folder_count(&real),
         real,
         empty,
         identity: format!("{}:{}:{}", boot.trim(), metadata.dev(), metadata.ino()),

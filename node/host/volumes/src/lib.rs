@@ -20,6 +20,7 @@ mod naming;
 pub mod pipe;
 mod plugin;
 mod prune;
+mod reach;
 mod restore;
 mod space;
 mod standby;
@@ -40,11 +41,12 @@ pub use locks::Hold;
 pub use mounted::Lease;
 pub use plugin::Foreign;
 pub use prune::ServiceVolumes;
+pub use reach::Reach;
 pub use shoal_node_drivers_volumes::Staged;
 pub use space::is_full;
 pub use standby::{CopySpec, Round, StandbyPoint, Standbys};
 pub use table::{ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
-pub use versions::{NewCopy, Restoring, Wanted};
+pub use versions::{NewCopy, Restoring, SQLITE_JOURNALS, Wanted};
 
 /// 64 hex digits: the name of an anonymous volume, or of a user that is no container.
 fn new_id() -> String {

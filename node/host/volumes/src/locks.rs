@@ -77,10 +77,10 @@ impl VolumeTable {
 
     pub(super) fn check_unlocked(&self, mounts: &Mounts) -> Result<()> {
         let replacing = self.locks.replacing.lock().clone();
-        if let Some(name) = replacing
-            .iter()
-            .find(|name| mounts.points.iter().any(|point| self.reaches(point, name)))
-        {
+        if let Some(name) = replacing.iter().find(|name| {
+            let reach = self.reach(std::slice::from_ref(name));
+            mounts.points.iter().any(|point| reach.includes(point))
+        }) {
             return Err(Error::conflict(format!(
                 "volume {name} is locked: it is being restored; if that was interrupted, repeat it, or give it up with \
                  `shoal data restore {name} --cancel`"

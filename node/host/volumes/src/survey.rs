@@ -72,9 +72,9 @@ impl Volumes {
         let mut all = blocking(move || {
             let mounts = mount_table().map_err(io("read", "the mount table"))?;
             for found in all.iter_mut().filter(|found| !found.name.starts_with('/')) {
-                found.substitute = !table.recognize_volume(&found.name, found.empty, &mounts);
+                found.substitute |= !table.recognize_volume(&found.name, found.empty, &mounts);
             }
-            all.retain(|found| removals || !(found.substitute || found.removed));
+            all.retain(|found| removals || !found.substitute);
             for name in unknown
                 .into_iter()
                 .filter(|name| removals && table.was_removed(name))
@@ -117,9 +117,13 @@ impl Volumes {
 
     /// Takes this volume or host path for a task's data, even if it is empty and has replaced another.
     pub async fn accept(&self, name: &str) {
-        let folder = match name.starts_with('/') {
-            true => Some(self.examine_or_parent(name).await),
-            false => None,
+        let path = match name.starts_with('/') {
+            true => Some(name.to_owned()),
+            false => self.table.driver().bound_path(name),
+        };
+        let folder = match path {
+            Some(path) => Some(self.examine_or_parent(&path).await),
+            None => None,
         };
         let (table, name) = (self.table.clone(), name.to_owned());
         let accept = move || match folder {
@@ -148,17 +152,6 @@ impl Volumes {
         HostPath::default()
     }
 
-    /// Whether the disk that had this host path is still mounted, so that only a deletion explains the path's absence.
-    async fn has_disk_of(&self, path: &str, deadline: Instant) -> Result<bool> {
-        let Some(known) = self.table.origin(path).filter(|known| !known.disk.is_empty()) else {
-            return Ok(false);
-        };
-        let root = self.host_paths.examine(&known.mount, deadline).await?;
-        // Another disk may have been mounted over the folder.
-        Ok(root.is_some_and(|root| root.origin.stamp == known.disk)
-            && self.examine_or_parent(path).await.origin.mount.len() <= known.mount.len())
-    }
-
     /// Of a volume that is known without asking a plugin.
     pub fn labels(&self, name: &str) -> Option<BTreeMap<String, String>> {
         Some(self.table.get(name).ok()?.labels)
@@ -175,20 +168,21 @@ impl Volumes {
             return Ok(Some(found));
         };
         let seen = self.host_paths.examine(&path, deadline).await?;
-        if path == found.name {
-            let (table, name, folder) = (self.table.clone(), path.clone(), seen.clone());
-            let is_known =
-                blocking(move || Ok(folder.is_some_and(|folder| table.recognize_folder(&name, &folder))))
-                    .await?;
-            found.substitute = !is_known && seen.is_some();
-            found.removed = !is_known && self.has_disk_of(&path, deadline).await?;
-        }
+        let (table, name, folder) = (self.table.clone(), found.name.clone(), seen.clone());
+        found.substitute = blocking(move || {
+            Ok(match folder {
+                Some(folder) => !table.recognize_folder(&name, &folder),
+                None => table.origin(&name).is_some(),
+            })
+        })
+        .await?;
         match seen {
             Some(seen) => {
                 (found.external, found.empty) = (seen.on_network, seen.empty);
                 (found.identity, found.real_path) = (seen.identity, seen.real);
+                found.backups = seen.backups.filter(|_| path == found.name);
             }
-            None if path != found.name || found.removed => found.empty = true,
+            None if path != found.name => found.empty = true,
             None => return Ok(None),
         }
         Ok(Some(found))

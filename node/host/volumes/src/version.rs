@@ -2,6 +2,8 @@
 
 use crate::error::{Error, Result, failed, io};
 use crate::table::VolumeTable;
+use rustix::fs::{XattrFlags, fsetxattr, getxattr};
+use rustix::io::Errno;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_api_backend::Class;
@@ -9,11 +11,14 @@ use shoal_api_types::transfer::{BackupCount, BackupCounts};
 use shoal_node_os::file;
 use shoal_raft_objects::standby::{Versions, VolumeVersion};
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 const SEQUENCE: &str = "sequence";
 const ORIGINS: &str = "origins";
 /// Apart from the sequence, with which the rounds of a standby would let a reverted disk catch up.
 const BACKUPS: &str = "backups";
+/// A host folder's count. It has to be on the folder's own disk, and a file would disturb the application.
+pub(crate) const BACKUPS_ATTRIBUTE: &str = "user.shoal.backups";
 const ORIGINS_MAX: usize = 8;
 const PART_BYTES_MAX: u64 = 4096;
 
@@ -59,20 +64,26 @@ impl VolumeTable {
         Ok(BackupCount { created_at, count })
     }
 
-    /// The first volume that is from before its newest backup. Blocks.
+    /// The first volume or host folder that is from before its newest backup. Blocks.
     pub fn find_reverted(&self, required: &BackupCounts) -> Option<String> {
+        let count = |name: &str| match name.starts_with('/') {
+            true => folder_count(name),
+            false => self.backup_count(name).ok(),
+        };
         let mut all = required.iter();
-        let (name, _) =
-            all.find(|(name, newest)| self.backup_count(name).is_ok_and(|own| own.is_behind(newest)))?;
+        let (name, _) = all.find(|(name, newest)| count(name).is_some_and(|own| own.is_behind(newest)))?;
         Some(name.clone())
     }
 
-    /// Durably counts a backup. Blocks.
-    pub fn count_backup(&self, name: &str) -> Result<BackupCount> {
+    /// Durably counts a backup. `None` for a host path that cannot have a count. Blocks.
+    pub fn count_backup(&self, name: &str) -> Result<Option<BackupCount>> {
+        if name.starts_with('/') {
+            return count_folder(name).map_err(io("mark", name));
+        }
         let _turn = self.changing.blocking_lock();
         let mut own = self.backup_count(name)?;
         own.count = own.count.saturating_add(1);
-        self.write_part(name, BACKUPS, &own.count).map(|()| own)
+        self.write_part(name, BACKUPS, &own.count).map(|()| Some(own))
     }
 
     /// The origins of the volume's copy after a move.
@@ -116,4 +127,41 @@ impl VolumeTable {
         let text = serde_json::to_vec(value).map_err(|e| failed("encode a version", e))?;
         file::replace(&path, &text, 0o600).map_err(io("write", path.display()))
     }
+}
+
+/// A copy of the folder has another time of birth, and so is behind nothing. Blocks.
+pub(crate) fn folder_count(path: &str) -> Option<BackupCount> {
+    let born = std::fs::metadata(path)
+        .ok()
+        .filter(|found| found.is_dir())?
+        .created()
+        .ok()?;
+    let mut text = [0u8; 20];
+    let count = match getxattr(path, BACKUPS_ATTRIBUTE, &mut text[..]) {
+        Err(Errno::NODATA) => 0,
+        length => serde_json::from_slice(&text[..length.ok()?]).ok()?,
+    };
+    let born = born
+        .duration_since(UNIX_EPOCH)
+        .ok()
+        .filter(|time| !time.is_zero())?;
+    Some(BackupCount {
+        created_at: born.as_nanos().to_string(),
+        count,
+    })
+}
+
+fn count_folder(path: &str) -> std::io::Result<Option<BackupCount>> {
+    let Some(mut own) = folder_count(path) else {
+        return Ok(None);
+    };
+    own.count = own.count.saturating_add(1);
+    let top = std::fs::File::open(path)?;
+    fsetxattr(
+        &top,
+        BACKUPS_ATTRIBUTE,
+        own.count.to_string().as_bytes(),
+        XattrFlags::empty(),
+    )?;
+    file::sync_directory(Path::new(path)).map(|()| Some(own))
 }

@@ -1,6 +1,6 @@
 //! Fills the new copies of a restore from a snapshot, a standby's copy or a kept version.
 
-use super::read::{base_name, manifest};
+use super::read::{base_name, check_no_journal, manifest};
 use super::{Handle, on_disk, patiently};
 use crate::Jobs;
 use crate::error::{Result, failed};
@@ -12,7 +12,9 @@ use shoal_node_core_cluster::keys;
 use shoal_node_drivers_restic::Session;
 use shoal_node_volumes::{ANONYMOUS, NewCopy, Wanted};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
+use tokio::io::AsyncReadExt;
 
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const BLOCK_BYTES: usize = 4096;
@@ -142,6 +144,16 @@ impl Jobs {
                 // The only data may have used the reserve before.
                 () = disk_full(&copy), if fill.replace != Replace::Discard => return Err(no_room(&copy, fill)),
             }
+            if !fill.path.is_empty() {
+                let head = head_of(&copy.directory.join(base_name(&fill.path))).await;
+                check_no_journal(
+                    session,
+                    &format!("{id}:/{directory}"),
+                    &fill.path,
+                    &head.unwrap_or_default(),
+                )
+                .await?;
+            }
             on_disk(restoring, move |restoring| {
                 let applied = root.map_or(Ok(()), |root| root.apply(&copy.directory));
                 applied.map_err(|error| {
@@ -153,6 +165,22 @@ impl Jobs {
         }
         Ok(!deferred.is_empty())
     }
+}
+
+/// The first bytes of a regular file.
+async fn head_of(path: &Path) -> Option<[u8; 16]> {
+    tokio::fs::symlink_metadata(path)
+        .await
+        .ok()
+        .filter(|found| found.is_file())?;
+    let mut head = [0; 16];
+    tokio::fs::File::open(path)
+        .await
+        .ok()?
+        .read_exact(&mut head)
+        .await
+        .ok()?;
+    Some(head)
 }
 
 /// `saved` has what the version says of the data.
@@ -179,7 +207,11 @@ fn wanted(fill: &Fill, name: &str, mut saved: Wanted) -> Wanted {
         } else {
             fill.path.clone()
         },
-        replace: if is_foreign { Replace::Refuse } else { fill.replace },
+        replace: match fill.replace {
+            _ if is_foreign => Replace::Refuse,
+            Replace::Refuse if name.starts_with('/') => Replace::Keep,
+            replace => replace,
+        },
         ..saved
     }
 }

@@ -153,21 +153,56 @@ impl Jobs {
             .map_err(failed("switch to the restored data"))?
     }
 
-    /// The ids of the containers to stop. Refuses one that could not be started again.
+    /// The ids of the containers to stop: the data's users, and those in their namespaces. Refuses one that could not start again.
     async fn stoppable_users(&self, restoring: &Handle) -> Result<Vec<String>> {
-        let mut ids = Vec::new();
-        for user in on_disk(restoring, |restoring| restoring.users()).await? {
-            let shown = Containers::inspect(&self.engine.containers, &user.mounts.container, false).await;
-            if shown.is_ok_and(|shown| shown.host_config.auto_remove) {
+        let users = on_disk(restoring, |restoring| restoring.users()).await?;
+        let mut ids: Vec<String> = users.into_iter().map(|user| user.mounts.container).collect();
+        let joins = if ids.is_empty() {
+            Vec::new()
+        } else {
+            self.namespace_joins().await?
+        };
+        while let Some((guest, _)) = joins
+            .iter()
+            .find(|(guest, owner)| ids.contains(owner) && !ids.contains(guest))
+        {
+            ids.push(guest.clone());
+        }
+        for id in &ids {
+            if let Ok(shown) = Containers::inspect(&self.engine.containers, id, false).await
+                && shown.host_config.auto_remove
+            {
                 let message = format!(
-                    "container {} uses the data, and stopping would remove it (--rm): stop it first",
-                    user.name
+                    "container {} has to restart, and stopping would remove it (--rm): stop it first",
+                    shown.name.trim_start_matches('/')
                 );
                 return Err(JobError::new(FailureKind::Config, message));
             }
-            ids.push(user.mounts.container);
         }
         Ok(ids)
+    }
+
+    /// The id of each running container that shares a namespace of another, and that one's id.
+    async fn namespace_joins(&self) -> Result<Vec<(String, String)>> {
+        let (containers, mut all) = (&self.engine.containers, Vec::new());
+        let running = Containers::list(containers, Default::default())
+            .await
+            .map_err(refusal)?;
+        let ids: Vec<String> = running.iter().map(|one| one.id.clone()).collect();
+        for id in ids {
+            let Ok(guest) = Containers::inspect(containers, &id, false).await else {
+                continue;
+            };
+            let config = &guest.host_config;
+            for mode in [&config.network_mode, &config.ipc_mode, &config.pid_mode] {
+                if let Some(name) = mode.strip_prefix("container:")
+                    && let Ok(owner) = Containers::inspect(containers, name, false).await
+                {
+                    all.push((id.clone(), owner.id.clone()));
+                }
+            }
+        }
+        Ok(all)
     }
 
     async fn stop_users(&self, restoring: &Handle) -> Result<()> {

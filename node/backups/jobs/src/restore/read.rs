@@ -8,6 +8,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use shoal_api_backend::{BoxStream, Bytes};
 use shoal_api_types::backup::{FailureKind, Job, JobError, Operation, Origin, snapshot_entry};
 use shoal_node_drivers_restic::Session;
+use shoal_node_volumes::SQLITE_JOURNALS;
 
 impl Jobs {
     /// A dump, a file, or a directory as a tar archive.
@@ -31,9 +32,11 @@ impl Jobs {
                 {
                     path = base_name(&name).to_owned();
                 }
-                session
-                    .stream(&format!("{id}:/{}", snapshot_entry(&name)), &path)
-                    .await?
+                let directory = format!("{id}:/{}", snapshot_entry(&name));
+                let mut rest = session.stream(&directory, &path).await?;
+                let first = rest.try_next().await?;
+                check_no_journal(&session, &directory, &path, first.as_deref().unwrap_or_default()).await?;
+                Box::pin(stream::iter(first.map(Ok)).chain(rest))
             }
             Operation::Read {
                 origin: Origin::Kept(until),
@@ -57,6 +60,28 @@ impl Jobs {
         let first = rest.try_next().await?;
         Ok(Box::pin(stream::iter(first.map(Ok)).chain(rest)))
     }
+}
+
+/// Refuses a saved SQLite file, which begins with `head`, if a part of its data is in a journal beside it.
+pub(super) async fn check_no_journal(
+    session: &Session,
+    directory: &str,
+    path: &str,
+    head: &[u8],
+) -> Result<()> {
+    if !head.starts_with(b"SQLite format 3\0") {
+        return Ok(());
+    }
+    for suffix in SQLITE_JOURNALS {
+        let mut journal = session.stream(directory, &format!("{path}{suffix}")).await?;
+        if let Ok(Some(_)) = journal.try_next().await {
+            let why = format!(
+                "the saved database {path} is whole only with {path}{suffix}: name their directory instead"
+            );
+            return Err(JobError::new(FailureKind::Config, why));
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn manifest(session: &Session, id: &str) -> Result<Manifest> {

@@ -60,16 +60,45 @@ pub(super) fn to_stop(
     all
 }
 
+/// Only the user knows the database's client, its credentials, and what must be dropped first.
+pub(super) fn how_to_load(state: &State, dump: &Choice) -> String {
+    let (name, subject) = (&dump.name, &dump.subject);
+    let id = dump.backup.as_ref().map_or("", |backup| &backup.snapshot.id);
+    let container = if subject.kind == SourceKind::Service {
+        name
+    } else {
+        &subject.owner
+    };
+    let mut text = format!(
+        "{name} is not restored: its backup is a dump, which only the database's own client can load. Load it into an empty \
+         database:\n  shoal data restore {name} --version {id:.8} -o dump"
+    );
+    for copy in state.volumes().iter() {
+        let is_own = copy.node.as_str() == subject.node_id
+            && copy.members.iter().any(|member| member.service == subject.owner);
+        if is_own && copy.missing {
+            text += &format!(
+                "\n  shoal volume release {}/{}    # it is missing: start without it",
+                subject.node, copy.name
+            );
+        }
+    }
+    text + &format!("\n  shoal exec -i {container} CLIENT <dump    # CLIENT: psql -U postgres, mysql, ...")
+}
+
 impl Scheduler {
     /// Names what the step's version lacks, and fails if a task will wait for that.
     pub(super) fn check_step(
         &self,
         order: &Order,
+        plan: &RestorePlan,
         step: &RestoreStep,
         outcome: &mut Outcome,
         progress: &Progress,
     ) -> Result<()> {
-        let (subject, names) = (&step.subject, Vec::from_iter(step.fill.names.keys().cloned()));
+        let subject = &step.subject;
+        let parts = plan.steps.iter().filter(|other| other.name == step.name);
+        let names = Vec::from_iter(parts.flat_map(|part| part.fill.names.keys().cloned()));
         if !order.is_whole() || !step.fill.path.is_empty() {
             return Ok(());
         }

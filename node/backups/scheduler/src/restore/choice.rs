@@ -42,6 +42,8 @@ pub(super) struct Choices {
     pub promotions: Vec<(String, PromoteRequest)>,
     /// By name: why a set has no files to restore.
     pub unavailable: Vec<(String, String)>,
+    /// The snapshots that are a dump alone, which the user has to load.
+    pub dumps: Vec<Choice>,
     pub failed: Vec<(String, Result<()>)>,
 }
 
@@ -51,16 +53,16 @@ impl Scheduler {
         let mut choices = self
             .versions(order, order.is_managed && order.is_whole(), progress)
             .await?;
-        for Choice { name, backup, .. } in choices.chosen.extract_if(.., |choice| choice.items.is_empty()) {
-            let id = backup.map(|backup| backup.snapshot.id).unwrap_or_default();
-            let command = match order.is_managed {
-                true => format!("shoal data restore {name} --version {id:.8}"),
-                false => format!("shoal backup restore {name}"),
-            };
+        for dump in choices.chosen.extract_if(.., |choice| choice.items.is_empty()) {
+            if order.is_managed {
+                choices.dumps.push(dump);
+                continue;
+            }
             let why = format!(
-                "its backup is a dump: save it with `{command} -o FILE`, and load it with the database's own tool"
+                "its backup is a dump: save it with `shoal backup restore {} -o FILE`, and load it with the database's own tool",
+                dump.name
             );
-            choices.unavailable.push((name, why));
+            choices.unavailable.push((dump.name, why));
         }
         if order.request.discard_live
             && (!choices.promotions.is_empty() || choices.chosen.iter().any(|choice| choice.backup.is_none()))
@@ -87,7 +89,8 @@ impl Scheduler {
                 self.kept_version(&request.name, &order.meaning, until).await?,
             )?;
         } else if request.version == STANDBY_VERSION {
-            self.of_standbys(order, may_promote, &mut choices).await?;
+            self.of_standbys(order, may_promote, &mut choices, progress)
+                .await?;
             if choices.chosen.is_empty() && choices.promotions.is_empty() {
                 return Err(Error::not_found(format!(
                     "{0} has no complete standby copy: see `shoal data ls {0}`",
@@ -97,7 +100,7 @@ impl Scheduler {
         } else {
             self.of_snapshots(order, &mut choices, progress).await?;
             if is_newest && may_promote && order.node.is_none() {
-                self.of_standbys(order, true, &mut choices).await?;
+                self.of_standbys(order, true, &mut choices, progress).await?;
             }
             if order.meaning.sources.is_empty() && choices.promotions.is_empty() {
                 return Err(match select(Vec::new(), std::slice::from_ref(&request.name)) {
@@ -114,7 +117,13 @@ impl Scheduler {
     }
 
     /// Unless the request names it, a standby's copy is only chosen if the live data is lost and no snapshot is newer.
-    async fn of_standbys(&self, order: &Order, may_promote: bool, choices: &mut Choices) -> Result<()> {
+    async fn of_standbys(
+        &self,
+        order: &Order,
+        may_promote: bool,
+        choices: &mut Choices,
+        progress: &Progress,
+    ) -> Result<()> {
         let is_requested = order.request.version == STANDBY_VERSION;
         let records: Vec<_> = self
             .state()?
@@ -151,17 +160,47 @@ impl Scheduler {
                     .promote(&subject.owner, preview)
                     .await
                     .is_ok_and(|preview| !preview.lossless);
+            let is_up = |id: &str| self.nodes().iter().any(|node| node.id == id && !node.down);
+            let is_stranded = may_promote && !is_up(record.owner.as_str()) && is_up(node.as_str());
             // A standby has no host folders.
-            let is_better = |choice: &Choice| {
-                !choice.items.is_empty()
-                    && (choice.time > time || !choice.items.iter().all(|item| record.volumes.contains(item)))
-            };
-            if is_lost
-                && !choices
-                    .chosen
-                    .iter()
-                    .any(|choice| is_own(&choice.subject) && is_better(choice))
+            let is_lacking = |item: &String| !record.volumes.contains(item);
+            let mut rest = Choices::default();
+            if is_requested && is_stranded && items(subject).any(is_lacking) {
+                self.of_snapshots(order, &mut rest, progress).await?;
+                rest.chosen.retain_mut(|choice| {
+                    choice.items.retain(is_lacking);
+                    is_own(&choice.subject) && !choice.items.is_empty()
+                });
+                choices.failed.append(&mut rest.failed);
+            }
+            let snapshot = choices
+                .chosen
+                .iter()
+                .find(|choice| is_own(&choice.subject) && !choice.items.is_empty());
+            // A copy from before a restore has the data that the user has replaced.
+            let is_newer =
+                snapshot.is_none_or(|snapshot| snapshot.time <= time && point.epoch >= record.replaced);
+            let has_all = rest.chosen.is_empty()
+                && snapshot.is_none_or(|snapshot| !snapshot.items.iter().any(is_lacking));
+            if is_stranded
+                && is_newer
+                && !has_all
+                && let Some(Choice {
+                    origin: Origin::Snapshot(id),
+                    time: saved,
+                    ..
+                }) = snapshot
             {
+                return Err(Error::conflict(format!(
+                    "the standby copy of {name} is newer than its snapshot, but has only {}. Choose:\n  \
+                     shoal data restore {name} --version standby     # that of {}, and the rest from the snapshot\n  \
+                     shoal data restore {name} --version {id:.8}    # everything of {}",
+                    record.volumes.join(", "),
+                    Timestamp::from_unix(time.seconds, 0),
+                    Timestamp::from_unix(saved.seconds, 0),
+                )));
+            }
+            if is_lost && is_newer && has_all {
                 let is_other = |name: &String| {
                     !order
                         .meaning
@@ -182,6 +221,8 @@ impl Scheduler {
                     node: node.to_string(),
                     backup: None,
                 });
+                // It follows the first step to the standby's node.
+                choices.chosen.append(&mut rest.chosen);
             }
         }
         Ok(())

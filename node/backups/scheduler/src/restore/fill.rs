@@ -11,12 +11,13 @@ use shoal_api_backend::{ClusterNode, Error, Result};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
     FailureKind, Fill, Job, JobError, JobReport, Operation, Origin, Replace, Repository, RestorePlan,
-    RestoreStep, SourceKind, VersionJob,
+    RestoreStep, SourceKind, Subject, VersionJob,
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_cluster::keys::Key;
 use shoal_node_core_cluster::volumes::records;
-use shoal_raft_objects::BackupTarget;
+use shoal_raft_objects::{BackupTarget, CopyState};
+use shoal_raft_store::State;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -142,6 +143,32 @@ impl Scheduler {
                 target.url
             )));
         }
+        let neighbours =
+            order.meaning.others.iter().filter(|set| {
+                order.replace != Replace::Refuse && set.subject.node_id == choice.subject.node_id
+            });
+        for other in neighbours {
+            let Some(folder) = other.subject.folders.iter().find(|folder| is_replaced(folder)) else {
+                continue;
+            };
+            let is_named = order.meaning.item.is_some() || !choice.path.is_empty();
+            match choice
+                .items
+                .iter()
+                .find(|item| *item != folder && Path::new(folder).starts_with(item))
+            {
+                Some(outer) if !is_named => {
+                    return Err(Error::conflict(format!(
+                        "{outer} contains {folder}, the data of {}: restore single paths, or replace both with `shoal data restore {outer}`",
+                        other.name
+                    )));
+                }
+                _ => progress.report(
+                    name,
+                    format!("WARNING: this also replaces {folder}, the data of {}", other.name),
+                ),
+            }
+        }
         let Some(backup) = &choice.backup else {
             return Ok(());
         };
@@ -176,6 +203,59 @@ impl Scheduler {
         Ok(())
     }
 
+    /// The folders whose present files may be replaced, and what becomes of replaced files.
+    fn replaceable(
+        &self,
+        state: &State,
+        order: &Order,
+        choice: &Choice,
+        node: &ClusterNode,
+        names: &BTreeMap<String, String>,
+    ) -> (Vec<String>, Replace) {
+        let (subject, meaning) = (&choice.subject, &order.meaning);
+        // A single host has no id that would tell it from the one that made the backup.
+        let is_home = node.id == subject.node_id
+            && choice
+                .backup
+                .as_ref()
+                .is_none_or(|backup| backup.source.active || !backup.source.awaits_restore);
+        let is_forced = order.replace == Replace::Expire && !is_home && may_force(subject, node);
+        let is_own = |path: &&String| {
+            // The set's own snapshot takes the place of the copy in an outer folder's.
+            let is_enclosed = order
+                .restored_folders
+                .iter()
+                .any(|(id, outer)| *id == node.id && outer != *path && Path::new(path).starts_with(outer));
+            let is_taken = meaning.sets.iter().all(|set| !has(&set.subject, path))
+                && meaning
+                    .others
+                    .iter()
+                    .any(|set| set.subject.node_id == node.id && has(&set.subject, path));
+            let record = records::get(state, path, &node.id.as_str().into());
+            let is_substitute = record.is_some_and(|copy| copy.missing && !copy.reverted);
+            let is_former = subject.kind == SourceKind::Service
+                && record.is_some_and(|copy| copy.state == CopyState::Outdated);
+            is_enclosed
+                || (order.replace != Replace::Refuse
+                    && (is_home || is_former || is_forced)
+                    && !is_taken
+                    && !is_substitute)
+        };
+        let own: Vec<_> = names
+            .values()
+            .filter(|name| name.starts_with('/'))
+            .filter(is_own)
+            .cloned()
+            .collect();
+        // Files of unknown origin never expire.
+        let replace = if is_forced && !own.is_empty() {
+            Replace::Keep
+        } else {
+            order.replace
+        };
+        (own, replace)
+    }
+
     fn step(
         &self,
         order: &Order,
@@ -188,21 +268,7 @@ impl Scheduler {
             choice.backup.as_ref(),
             self.state()?.unwrap_or_default(),
         );
-        // A single host has no id that would tell it from the one that made the backup.
-        let is_home = node.id == subject.node_id
-            && backup.is_none_or(|backup| backup.source.active || !backup.source.awaits_restore);
-        let is_own = |path: &&String| {
-            let is_taken = order.meaning.sets.iter().all(|set| !has(&set.subject, path))
-                && order
-                    .meaning
-                    .others
-                    .iter()
-                    .any(|set| set.subject.node_id == node.id && has(&set.subject, path));
-            let is_substitute =
-                records::get(&state, path, &node.id.as_str().into()).is_some_and(|copy| copy.missing);
-            path.starts_with('/') && is_home && !is_taken && !is_substitute
-        };
-        let own_folders = names.values().filter(is_own).cloned().collect();
+        let (own_folders, replace) = self.replaceable(&state, order, choice, node, &names);
         let has_all =
             !order.is_beside() && choice.path.is_empty() && (order.is_whole() || items(subject).count() == 1);
         Ok(RestoreStep {
@@ -222,7 +288,7 @@ impl Scheduler {
                     .map_or(0, |backup| backup.snapshot.bytes),
                 names,
                 path: choice.path.clone(),
-                replace: order.replace,
+                replace,
                 own_folders,
                 stack: Some(
                     if order.is_beside() {
@@ -272,12 +338,19 @@ impl Scheduler {
     }
 }
 
+/// In a cluster, a container's folders are only its node's claim.
+fn may_force(subject: &Subject, node: &ClusterNode) -> bool {
+    subject.kind == SourceKind::Service || node.id.is_empty() || node.id == subject.node_id
+}
+
 fn explain(order: &Order, step: &RestoreStep, node: &ClusterNode, error: JobError) -> Error {
     let fill = &step.fill;
     let mut foreign = fill
         .names
         .values()
         .filter(|name| name.starts_with('/') && !fill.own_folders.contains(name));
+    let is_foreign = foreign.any(|path| error.message.contains(path.as_str()));
+    let has_force = order.replace != Replace::Expire && may_force(&step.subject, node);
     Error::conflict(match &fill.origin {
         _ if error.kind == FailureKind::Damaged => format!(
             "{error}; `shoal data ls {0}` lists other versions for --version, and `shoal backup repair {0}` saves what is intact",
@@ -285,7 +358,7 @@ fn explain(order: &Order, step: &RestoreStep, node: &ClusterNode, error: JobErro
         ),
         _ if error.kind != FailureKind::NotEmpty => return api_error(error),
         _ if order.is_beside() => format!("{error}: choose another name for --as, or remove it first"),
-        _ if foreign.any(|path| error.message.contains(path.as_str())) => format!(
+        _ if is_foreign && !has_force => format!(
             "{error}, and its files are not those of {}: move them away on {}, or choose another node with --node",
             step.name, node.name
         ),
@@ -295,8 +368,16 @@ fn explain(order: &Order, step: &RestoreStep, node: &ClusterNode, error: JobErro
             } else {
                 format!(" --node {}", node.name)
             };
+            let advice = match is_foreign {
+                true if order.is_managed => format!(
+                    "{error}, and its files are not those of {}: set them aside",
+                    step.name
+                ),
+                true => format!("{error}: set its files aside"),
+                false => "its volumes have files: replace them".to_owned(),
+            };
             format!(
-                "its volumes have files: replace them with `shoal backup restore {} --snapshot {id:.8}{place} --force`",
+                "{advice} with `shoal backup restore {} --snapshot {id:.8}{place} --force`",
                 step.name
             )
         }

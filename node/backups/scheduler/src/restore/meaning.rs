@@ -6,8 +6,10 @@ use crate::store::select;
 use futures_util::{StreamExt, stream};
 use shoal_api_backend::{ClusterNode, Error, Result};
 use shoal_api_types::backup::{
-    Job, JobError, JobReport, KeptCopy, Operation, RemoveKept, Source, SourceKind, Subject, VersionJob,
+    Job, JobError, JobReport, KeptCopy, Operation, RemoveKept, RestoreData, Source, SourceKind, Subject,
+    VersionJob,
 };
+use shoal_api_types::container::ContainerInspect;
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records;
 use shoal_node_core_backup::sets::Mount;
@@ -102,10 +104,12 @@ impl Scheduler {
             .into_iter()
             .map(of_services)
             .collect();
+        let has_folders = sources.iter().any(|source| !source.subject.folders.is_empty());
         if !text.is_empty()
-            && sources
+            && (sources
                 .iter()
                 .all(|source| source.subject.kind == SourceKind::Container)
+                || has_folders)
         {
             others.extend(self.container_holders().await);
         }
@@ -151,6 +155,47 @@ impl Scheduler {
             stack: is_stack.then(|| name.to_owned()),
             item,
         })
+    }
+
+    /// For a request with a path, the item of each mount includes its subpath.
+    pub(super) async fn meaning_of(&self, request: &RestoreData) -> Result<Meaning> {
+        let mut meaning = self.meaning(&request.name).await?;
+        if request.path.is_empty() {
+            return Ok(meaning);
+        }
+        let (state, nodes) = (self.state()?.unwrap_or_default(), self.nodes());
+        for Holder { subject, mounts, .. } in &mut meaning.sets {
+            let mut specs: Vec<shoal_api_types::mount::Mount> = Vec::new();
+            for member in &subject.members {
+                if subject.kind == SourceKind::Service {
+                    specs.extend(
+                        state
+                            .service_named(member)
+                            .iter()
+                            .flat_map(|service| service.spec.task_template.mounts())
+                            .cloned(),
+                    );
+                } else if let Some(node) = nodes.iter().find(|node| node.id == subject.node_id) {
+                    let shown: ContainerInspect =
+                        self.get(node, &format!("/containers/{member}/json")).await?;
+                    specs.extend(shown.host_config.mounts.iter().cloned());
+                }
+            }
+            for spec in specs {
+                let is_same = |own: &&mut Mount| {
+                    own.path == spec.target && (own.item == spec.source || own.item.starts_with('/'))
+                };
+                if let Some(options) = spec
+                    .volume_options
+                    .as_ref()
+                    .filter(|options| !options.subpath.is_empty())
+                    && let Some(own) = mounts.iter_mut().find(is_same)
+                {
+                    own.item += &format!("/{}", options.subpath);
+                }
+            }
+        }
+        Ok(meaning)
     }
 
     /// Of the nodes that respond.

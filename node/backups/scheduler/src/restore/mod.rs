@@ -36,16 +36,22 @@ struct Order {
     is_managed: bool,
     node: Option<ClusterNode>,
     meaning: Meaning,
+    /// What its earlier plans have restored, each after the id of its node.
+    restored_folders: Vec<(String, String)>,
 }
 
 #[derive(Default)]
 struct Outcome {
     restored: Vec<String>,
+    /// For [`Order::restored_folders`].
+    folders: Vec<(String, String)>,
     kept: Vec<KeptCopy>,
     /// The services that should run now.
     started: BTreeSet<String>,
     /// Describes what has not started again.
     not_started: Vec<String>,
+    /// How to load each dump.
+    dumps: Vec<String>,
 }
 
 impl Order {
@@ -108,13 +114,14 @@ impl Scheduler {
             name => self.swarm.nodes(&[name]).await?.pop(),
         };
         self.discover().await?;
-        let meaning = self.meaning(&request.name).await?;
+        let meaning = self.meaning_of(&request).await?;
         Ok(Order {
             request,
             replace,
             is_managed,
             node,
             meaning,
+            restored_folders: Vec::new(),
         })
     }
 
@@ -126,6 +133,7 @@ impl Scheduler {
                 return Ok("Nothing was changed".to_owned());
             }
             let (name, keys) = (order.request.name.clone(), order.meaning.keys());
+            let was_running = order.request.cancel && this.restores.cancel(&keys);
             let running = match this.restores.try_begin(None, &keys) {
                 Some(running) => running,
                 None => {
@@ -135,14 +143,14 @@ impl Scheduler {
                     );
                     let running = this.restores.begin(keys).await;
                     this.discover().await?;
-                    order.meaning = this.meaning(&name).await?;
+                    order.meaning = this.meaning_of(&order.request).await?;
                     running
                 }
             };
             if order.request.cancel {
-                return this.cancel_restore(&order).await;
+                return this.cancel_restore(&order, was_running).await;
             }
-            let outcome = Box::pin(this.carry_out(&order, &progress)).await?;
+            let outcome = Box::pin(this.carry_out(&mut order, &progress)).await?;
             // A user who sees that the version does not start can go back at once.
             drop(running);
             this.conclude_restore(&order, outcome, &progress).await
@@ -159,6 +167,7 @@ impl Scheduler {
             chosen,
             promotions,
             unavailable,
+            dumps,
             failed,
         } = self.choose(order, progress).await?;
         progress.conclude("restore", failed)?;
@@ -197,6 +206,12 @@ impl Scheduler {
                 "would promote the standby copy, because the live data is lost",
             );
         }
+        for dump in dumps {
+            progress.report(
+                &dump.name,
+                "would not be restored: its backup is a dump, which you have to load yourself",
+            );
+        }
         for (name, why) in unavailable {
             progress.report(&name, format!("would not be restored: {why}"));
         }
@@ -210,8 +225,8 @@ impl Scheduler {
         Ok(())
     }
 
-    async fn carry_out(&self, order: &Order, progress: &Progress) -> Result<Outcome> {
-        let (name, mut outcome) = (&order.request.name, Outcome::default());
+    async fn carry_out(&self, order: &mut Order, progress: &Progress) -> Result<Outcome> {
+        let (name, mut outcome) = (&order.request.name.clone(), Outcome::default());
         if self.continue_restore(order, &mut outcome, progress).await {
             return Ok(outcome);
         }
@@ -219,6 +234,7 @@ impl Scheduler {
             chosen,
             promotions,
             mut unavailable,
+            dumps,
             mut failed,
         } = self.choose(order, progress).await?;
         // A stack must not end up with data from different times.
@@ -232,10 +248,19 @@ impl Scheduler {
                     Err(error),
                 ));
             }
+            order.restored_folders.append(&mut outcome.folders);
         }
         if failed.is_empty() {
             self.promote_all(promotions, &mut outcome, progress).await?;
             unavailable.extend(self.still_lost(order, progress).await?);
+        }
+        let state = self.state()?.unwrap_or_default();
+        for dump in &dumps {
+            let steps = application::how_to_load(&state, dump);
+            if !(failed.is_empty() && unavailable.is_empty()) {
+                progress.report(&dump.name, steps.clone());
+            }
+            outcome.dumps.push(steps);
         }
         if unavailable.len() == 1 && chosen.is_empty() && !order.is_all() {
             failed.extend(
@@ -253,12 +278,17 @@ impl Scheduler {
         if !unavailable.is_empty() {
             let mut missing: Vec<_> = unavailable.into_iter().map(|(name, _)| name).collect();
             missing.dedup();
-            return Err(Error::not_found(format!(
-                "data is still missing for {}",
-                missing.join(", ")
-            )));
+            let why = format!("data is still missing for {}", missing.join(", "));
+            if !order.is_managed || outcome.kept.is_empty() {
+                return Err(Error::not_found(why));
+            }
+            // The summary has the way back.
+            outcome.dumps.clear();
+            outcome.not_started.push(why);
+            return Ok(outcome);
         }
-        Box::pin(self.recreate_stack(order, &chosen, &mut outcome, progress)).await?;
+        let versions = Vec::from_iter(chosen.iter().chain(&dumps));
+        Box::pin(self.recreate_stack(order, &versions, &mut outcome, progress)).await?;
         self.advise(order, &chosen, &outcome, progress)?;
         Ok(outcome)
     }
@@ -270,11 +300,14 @@ impl Scheduler {
         progress: &Progress,
     ) -> Result<String> {
         let name = &order.request.name;
-        if outcome.restored.is_empty() {
+        if outcome.restored.is_empty() && outcome.dumps.is_empty() {
             return Ok("Nothing to restore".to_owned());
         }
+        outcome.restored.dedup();
         let mut summary = format!("Restored {}", outcome.restored.join(", "));
-        if order.is_beside() {
+        if outcome.restored.is_empty() {
+            summary = "No data was changed".to_owned();
+        } else if order.is_beside() {
             summary += &format!(" as {}. The live data is unchanged", order.request.as_name);
         }
         if order.is_managed {
@@ -286,6 +319,7 @@ impl Scheduler {
             }
             self.await_started(name, &mut outcome, progress).await?;
         }
+        outcome.not_started.append(&mut outcome.dumps);
         match outcome.not_started.is_empty() {
             true => Ok(summary),
             false => Err(Error::system(format!(

@@ -15,7 +15,7 @@ impl Scheduler {
     pub(super) async fn recreate_stack(
         &self,
         order: &Order,
-        chosen: &[Choice],
+        chosen: &[&Choice],
         outcome: &mut Outcome,
         progress: &Progress,
     ) -> Result<()> {

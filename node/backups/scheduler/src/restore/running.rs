@@ -1,8 +1,9 @@
 //! The restores that this daemon is running: one at a time for each stack.
 
 use crate::now;
-use shoal_api_types::backup::Subject;
-use std::collections::BTreeMap;
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::backup::{RestorePlan, Subject};
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::watch;
 
 #[derive(Clone, Default)]
@@ -12,6 +13,8 @@ pub(crate) struct Restores(watch::Sender<Table>);
 struct Table {
     last_id: i64,
     keys: BTreeMap<i64, Vec<String>>,
+    /// Those that a user has given up.
+    cancelled: BTreeSet<i64>,
 }
 
 /// Ends when it is dropped. A plan whose id is not running is finished by the leader.
@@ -40,6 +43,33 @@ impl Restores {
         }
     }
 
+    /// Asks the running restores with one of these keys to end. Returns whether there are any.
+    pub(super) fn cancel(&self, keys: &[String]) -> bool {
+        self.0.send_if_modified(|table| {
+            let meant = table
+                .keys
+                .iter()
+                .filter(|(_, own)| own.iter().any(|key| keys.contains(key)));
+            let ids: Vec<i64> = meant.map(|(id, _)| *id).collect();
+            table.cancelled.extend(&ids);
+            !ids.is_empty()
+        })
+    }
+
+    /// Fails if a user has given up the running restore that has the data of this plan.
+    pub(super) fn check_wanted(&self, plan: &RestorePlan) -> Result<()> {
+        let table = self.0.borrow();
+        let mut cancelled = table
+            .cancelled
+            .iter()
+            .filter_map(|id| table.keys.get(id))
+            .flatten();
+        match cancelled.any(|own| plan.steps.iter().any(|step| key(&step.subject) == *own)) {
+            true => Err(Error::conflict("it was cancelled")),
+            false => Ok(()),
+        }
+    }
+
     pub(super) fn try_begin(&self, id: Option<i64>, keys: &[String]) -> Option<Running> {
         let mut begun = None;
         self.0.send_if_modified(|table| {
@@ -62,6 +92,9 @@ impl Restores {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.all.0.send_modify(|table| drop(table.keys.remove(&self.id)));
+        self.all.0.send_modify(|table| {
+            table.keys.remove(&self.id);
+            table.cancelled.remove(&self.id);
+        });
     }
 }

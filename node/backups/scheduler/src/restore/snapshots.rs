@@ -6,7 +6,7 @@ use crate::Scheduler;
 use crate::progress::Progress;
 use crate::turns::Work;
 use shoal_api_backend::{Error, Result};
-use shoal_api_types::backup::{Origin, Source, StoredSnapshot};
+use shoal_api_types::backup::{Origin, STANDBY_VERSION, Source, SourceKind, StoredSnapshot};
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::{records, restoring, retention};
 
@@ -26,7 +26,8 @@ impl Scheduler {
         progress: &Progress,
     ) -> Result<()> {
         let (request, meant) = (&order.request, &order.meaning.sources);
-        let version = Some(request.version.as_str()).filter(|version| !matches!(*version, "" | "latest"));
+        let version = Some(request.version.as_str())
+            .filter(|version| !matches!(*version, "" | "latest" | STANDBY_VERSION));
         let needed = records::to_restore(
             meant
                 .iter()
@@ -102,20 +103,58 @@ impl Scheduler {
                 .flat_map(|choice| &choice.backup)
                 .any(|backup| records::share_data(&backup.source, source))
         };
+        let mut superseded = Vec::new();
         for (series, snapshot) in found {
-            if !is_chosen(&choices.chosen, &series.source) {
-                choices.chosen.push(of_snapshot(series, snapshot));
+            if is_chosen(&choices.chosen, &series.source) {
+                continue;
+            }
+            let mut choice = of_snapshot(series, snapshot);
+            choice.items.retain(|item| {
+                !choices
+                    .chosen
+                    .iter()
+                    .any(|newer| has_same(newer, &series.source, item))
+            });
+            match choice.items.is_empty() && snapshot.has_files() {
+                true => superseded.push(choice),
+                false => choices.chosen.push(choice),
             }
         }
-        choices.chosen.sort_by(|a, b| a.name.cmp(&b.name));
+        // A folder precedes those inside it.
+        choices.chosen.sort_by_cached_key(|choice| {
+            let folders = choice.items.iter().filter(|item| item.starts_with('/'));
+            (
+                folders.map(|path| path.matches('/').count()).min(),
+                choice.name.clone(),
+            )
+        });
+        let oldest = choices.chosen.iter().map(|choice| choice.time).min();
+        let is_later = |source: &Source, time| {
+            let own = all
+                .iter()
+                .filter(|series| records::share_data(&series.source, source));
+            source.active
+                && !source.awaits_restore
+                && source.since > time
+                && own
+                    .flat_map(|series| &series.snapshots)
+                    .all(|snapshot| snapshot.time > time)
+        };
         let lacking: Vec<_> = needed
             .iter()
-            .filter(|source| !is_single && !is_chosen(&choices.chosen, source))
+            .filter(|source| {
+                !is_single && !is_chosen(&choices.chosen, source) && !is_chosen(&superseded, source)
+            })
             .collect();
         for source in lacking {
             let name = source.name.clone();
             if let Some((_, error)) = errors.iter().find(|(other, _)| records::is_same(other, source)) {
                 choices.failed.push((name, Err(error.clone())));
+            } else if order.is_managed && oldest.is_some_and(|time| is_later(source, time)) {
+                progress.report(
+                    &name,
+                    "WARNING: its backups began after this version, so its data stays as it is",
+                );
             } else if source.last.is_none() {
                 let why = self
                     .former_backup_or(&source.subject.volumes, format!("{name} has no backup"))
@@ -164,6 +203,16 @@ impl Scheduler {
             )
         }))
     }
+}
+
+/// Whether the choice has the `item` of a source that has ended, as under a service's later name.
+fn has_same(choice: &Choice, source: &Source, item: &String) -> bool {
+    let (a, b) = (&choice.subject, &source.subject);
+    !source.active
+        && !source.awaits_restore
+        && (a.kind, a.slot, &a.stack) == (b.kind, b.slot, &b.stack)
+        && (a.kind == SourceKind::Service || a.node_id == b.node_id)
+        && choice.items.contains(item)
 }
 
 fn of_snapshot(series: &Series, snapshot: &StoredSnapshot) -> Choice {

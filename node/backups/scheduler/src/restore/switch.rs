@@ -52,7 +52,7 @@ impl Scheduler {
         }
         plan.steps
             .iter()
-            .try_for_each(|step| self.check_step(order, step, outcome, progress))
+            .try_for_each(|step| self.check_step(order, &plan, step, outcome, progress))
     }
 
     /// Returns the report of a node that has switched at once, and whether the plan replaces no unfinished one.
@@ -75,6 +75,7 @@ impl Scheduler {
             })? {
                 return Ok((Some(report), true));
             }
+            self.restores.check_wanted(plan)?;
         }
         let state = self.state()?.unwrap_or_default();
         let services = super::application::to_stop(&state, order, plan, progress);
@@ -198,6 +199,9 @@ impl Scheduler {
         let deadline = Instant::now() + STOP_TIMEOUT;
         loop {
             let state = self.state()?.unwrap_or_default();
+            if let Some((_, hold)) = restore_hold::held(&state).find(|(_, hold)| hold.plan.id == id) {
+                self.restores.check_wanted(&hold.plan)?;
+            }
             match restore_hold::still_running(&state, id) {
                 _ if !self.leads() => return Err(Error::unavailable("the leader has changed")),
                 None => return Ok(()),
@@ -311,6 +315,10 @@ impl Scheduler {
             ),
         );
         outcome.restored.push(step.name.clone());
+        let folders = fill.names.values().filter(|name| name.starts_with('/'));
+        outcome
+            .folders
+            .extend(folders.map(|path| (step.node_id.clone(), path.clone())));
         Ok(())
     }
 

@@ -108,7 +108,7 @@ impl Scheduler {
         result.is_ok()
     }
 
-    pub(super) async fn cancel_restore(&self, order: &Order) -> Result<String> {
+    pub(super) async fn cancel_restore(&self, order: &Order, was_running: bool) -> Result<String> {
         let (name, keys, mut is_found) = (&order.request.name, order.meaning.keys(), false);
         let mut plans = self.unfinished();
         plans.retain(|plan| {
@@ -156,6 +156,10 @@ impl Scheduler {
             true => Ok(format!(
                 "Gave up the restore of {name}. Its data may be incomplete or from different times: see `shoal data ls {name}`.\n\
                  What it has stopped stays stopped until `shoal stack start`, `shoal service start` or `shoal start`"
+            )),
+            false if was_running => Ok(format!(
+                "The restore of {name} has ended, and what it had stopped starts again. If it was too late to cancel, \
+                 `shoal data ls {name}` has a new kept version"
             )),
             false => Err(Error::not_found(format!("{name:.128} has no unfinished restore"))),
         }

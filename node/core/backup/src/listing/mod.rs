@@ -5,6 +5,7 @@
 mod protection;
 #[cfg(test)]
 mod tests;
+mod unused;
 
 use crate::coverage;
 use crate::records::{contents, is_same};
@@ -12,10 +13,11 @@ use crate::sets::{Set, below};
 use crate::{retention, services};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    DataProtection, DataStatus, KeptCopy, ListedKind, ListedVersion, STANDBY_VERSION, Source, SourceKind,
-    SourceStatus, StoredSnapshot,
+    DUMP_ITEM, DataProtection, DataStatus, KeptCopy, ListedKind, ListedVersion, STANDBY_VERSION, Source,
+    SourceKind, SourceStatus, StoredSnapshot,
 };
 use shoal_api_types::swarm::StandbyStatus;
+use shoal_api_types::volume::Volume;
 use shoal_node_core_cluster::data;
 use shoal_raft_store::State;
 use std::cmp::Reverse;
@@ -29,6 +31,8 @@ pub struct Facts {
     pub sources: Vec<SourceStatus>,
     pub standbys: Vec<StandbyStatus>,
     pub kept: Vec<KeptCopy>,
+    /// The volumes that no container has, each after the name of its node.
+    pub unused: Vec<(String, Volume)>,
     /// The ids of the nodes that are down.
     pub down: BTreeSet<String>,
 }
@@ -53,6 +57,9 @@ pub fn entries(facts: &Facts, name: &str) -> Vec<Entry> {
                 .iter()
                 .map(|item| format!("{item} is missing on {}", status.node)),
         );
+        status
+            .notes
+            .extend(unused::outdated(&facts.state, &status.contents));
         if data.node.is_some() && status.node.is_empty() {
             status.notes.push("its node was removed".into());
         }
@@ -70,6 +77,9 @@ pub fn entries(facts: &Facts, name: &str) -> Vec<Entry> {
     }
     for standby in &facts.standbys {
         add_standby(&mut all, standby);
+    }
+    for (node, volume) in &facts.unused {
+        unused::add(&mut all, facts, node, volume);
     }
     for copy in &facts.kept {
         add_kept(&mut all, copy);
@@ -99,7 +109,7 @@ impl Entry {
             .standbys
             .iter()
             .find(|own| is_service && replicas.contains(&own.replica));
-        let (protection, mut notes) = match removed {
+        let (mut protection, mut notes) = match removed {
             true => (DataProtection::Unused, Vec::new()),
             false => protection::judge(set.is_disposable(), &coverage.omitted, &backups, standby),
         };
@@ -109,6 +119,16 @@ impl Entry {
                 .iter()
                 .map(|item| format!("{item} is backed up only as a dump")),
         );
+        if protection == DataProtection::Protected && !coverage.added.is_empty() {
+            protection = DataProtection::Pending;
+        }
+        notes.extend(
+            coverage
+                .added
+                .iter()
+                .map(|item| format!("{item} is new since the last backup")),
+        );
+        notes.extend(set.exclusions().filter(|_| !backups.is_empty()));
         if protection == DataProtection::Unprotected {
             notes.extend(
                 set.uncovered
@@ -186,7 +206,7 @@ impl Entry {
                     .extend(retention::good(source, all).map(|snapshot| {
                         let files = snapshot.volumes.iter().cloned().chain(snapshot.folders());
                         ListedVersion {
-                            contents: files.chain(snapshot.dump.then(|| "(dump)".to_owned())).collect(),
+                            contents: files.chain(snapshot.dump.then(|| DUMP_ITEM.to_owned())).collect(),
                             run: snapshot.run().unwrap_or_default().into(),
                             ..version(&snapshot.id, snapshot.time, snapshot.bytes)
                         }
@@ -259,7 +279,7 @@ fn add_source(all: &mut Vec<Entry>, status: &SourceStatus) {
         DataProtection::Unused | DataProtection::Unprotected
     );
     if is_open && (source.active || source.awaits_restore) {
-        let (protection, notes) = protection::judge(false, &subject.skipped, &[status], None);
+        let (protection, notes) = protection::judge(false, &source.omissions(), &[status], None);
         own.protection = protection;
         own.notes.extend(notes);
     }

@@ -1,4 +1,4 @@
-//! A volume from before its newest backup, as on a disk that was reverted. It counts as missing until a user decides.
+//! A volume or host folder from before its newest backup, as on a disk that was reverted. It counts as missing until a user decides.
 
 use crate::task::occupies;
 use crate::volumes::{self, Affinity, records};
@@ -27,7 +27,7 @@ pub(crate) fn required(state: &State, task: &Task) -> BackupCounts {
     if state.backup_sources().is_empty() || !can_wait(state, task) {
         return BackupCounts::new();
     }
-    let names = volumes::names(state, task)
+    let names = volumes::awaited(state, task)
         .into_iter()
         .map(|name| name.at(state, &task.node_id));
     names

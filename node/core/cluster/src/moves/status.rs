@@ -59,6 +59,9 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
         ),
         Starting if runs => format!("running on {target}; verifying that the task is stable"),
         Starting => format!("starting the task on {target}"),
+        Cleaning if moving.volumes.iter().any(super::folders::is_path) => {
+            format!("cleaning up on {source}, where the original host paths stay")
+        }
         Cleaning => format!("deleting the original on {source}"),
         Done if moving.id.is_empty() => format!("already on {target}"),
         Done => format!("moved from {source} to {target}"),

@@ -30,7 +30,8 @@ pub use requests::{Promotion, promote, reset};
 pub(crate) use status::advice;
 pub use status::{ended, statuses};
 
-use crate::moves::{self, Member, has_data};
+use crate::data::{Member, has_data};
+use crate::moves;
 use shoal_api_types::swarm::StandbyProblemKind::{
     self, SourceBehind, SourceFailed, SourceMissing, SourceRecreated,
 };
@@ -74,7 +75,7 @@ pub(crate) fn check_settled(state: &State, name: &str) -> Result<(), String> {
 
 /// The members whose services exist.
 fn members(state: &State, record: &Standby) -> Vec<Member> {
-    let owner = moves::node_or_removed(state, &record.owner);
+    let owner = crate::data::node_or_removed(state, &record.owner);
     let all = record.members.iter();
     all.filter_map(|(name, slot)| Some(Member::of(state, state.service_named(name)?, *slot, &owner)))
         .collect()
@@ -196,6 +197,21 @@ fn follow_volumes(state: &State, record: &mut Standby, node: NodeId) {
     if !is_moved {
         record.replaced = record.epoch;
     }
+}
+
+/// Begins an epoch for volumes that were restored on their owner, so that a round follows, and no failover undoes the restore.
+pub(crate) fn follow_restore(state: &State, names: &[String], node: &NodeId) -> Vec<Write> {
+    let restored = owned_by(state, node).filter(|record| {
+        record.phase == Phase::Copying && record.volumes.iter().any(|name| names.contains(name))
+    });
+    restored
+        .map(|stored| {
+            let mut record = Standby::clone(stored);
+            set_owner(&mut record, node.clone());
+            record.replaced = record.epoch;
+            update(record)
+        })
+        .collect()
 }
 
 /// It is refused if the record has changed since it was read.

@@ -127,6 +127,12 @@ pub fn succeeds(new: &Point, last: &Point, replaced: u64) -> bool {
             })
 }
 
+/// Whether so much was deleted between two points that the earlier one is kept. Compaction and log rotation rarely free as much.
+pub fn is_mass_deletion(bytes_before: u64, bytes_after: u64) -> bool {
+    const LOST_BYTES_MIN: u64 = 1 << 20;
+    bytes_after < bytes_before / 4 && bytes_before - bytes_after >= LOST_BYTES_MIN
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

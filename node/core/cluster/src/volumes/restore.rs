@@ -172,6 +172,7 @@ impl<'a> Restore<'a> {
             .into_iter()
             .filter_map(|record| records::store(state, record))
             .chain(followers)
+            .chain(crate::standby::follow_restore(state, self.volumes, node))
             .collect())
     }
 

@@ -5,10 +5,8 @@ use crate::error::{Result, conflict};
 use crate::state::Record;
 use crate::volumes::VolumeTable;
 use parking_lot::Mutex;
-use shoal_api_types::mount::{MountPoint, MountType};
-use shoal_node_core_host::data::is_system_path;
-use shoal_node_core_host::docker_paths;
-use std::path::Path;
+use shoal_api_types::mount::MountPoint;
+use shoal_node_volumes::Reach;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -32,10 +30,7 @@ pub struct Write {
 
 /// The volumes and host paths of a freeze.
 #[derive(Clone)]
-pub struct Scope {
-    table: VolumeTable,
-    volumes: Vec<String>,
-}
+pub struct Scope(Reach);
 
 pub struct Observer(Arc<Observation>);
 
@@ -105,38 +100,11 @@ impl Observer {
 
 impl Scope {
     pub fn new(table: &VolumeTable, volumes: &[String]) -> Self {
-        Self {
-            table: table.clone(),
-            volumes: volumes.to_vec(),
-        }
+        Self(table.reach(volumes))
     }
 
     pub fn is_writable_by(&self, record: &Record) -> bool {
-        writable(record).any(|point| match point.kind {
-            MountType::Volume if self.volumes.contains(&point.name) => true,
-            MountType::Volume => {
-                let device = self.table.driver().bound_path(&point.name);
-                device.is_some_and(|device| self.is_reached_by(device.as_ref()))
-            }
-            MountType::Bind => self.is_reached_by(point.source.as_ref()),
-            _ => false,
-        })
-    }
-
-    /// A bind of all volumes or of the host's root, as agents have, does not count.
-    fn is_reached_by(&self, source: &Path) -> bool {
-        self.volumes.iter().any(|name| {
-            if name.starts_with('/') {
-                let is_above =
-                    Path::new(name).starts_with(source) && !is_system_path(&source.to_string_lossy());
-                return is_above || source.starts_with(name);
-            }
-            self.table
-                .path(name)
-                .parent()
-                .is_some_and(|own| source.starts_with(own))
-                || source.starts_with(Path::new(docker_paths::ROOT).join("volumes").join(name))
-        })
+        writable(record).any(|point| self.0.includes(point))
     }
 }
 

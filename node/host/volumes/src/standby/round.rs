@@ -99,6 +99,8 @@ impl Round {
         let (top, table) = (open(&copy.path)?, self.set.table());
         if copy.version == Some(0)
             && let Some(former) = table.former_data(name)
+            // After a mass deletion, most of it would only fill the disk.
+            && (copy.spec.bytes == 0 || open(&former).is_ok_and(|old| archive::data_bytes(old.as_fd()) / 4 <= copy.spec.bytes))
         {
             table.seed(&former, &top, &CancellationToken::new());
         }

@@ -12,7 +12,6 @@ use crate::pipe;
 use crate::table::VolumeTable;
 use serde::{Deserialize, Serialize};
 use shoal_api_types::backup::{KEPT_DIRECTORY, snapshot_entry};
-use shoal_api_types::mount::MountType;
 use shoal_api_types::transfer::{MovedFolder, Pass, Transfer, TransferAction, TransferReport};
 use shoal_node_core_host::data::is_system_path;
 use shoal_node_drivers_archive::{self as archive, Mirror};
@@ -247,25 +246,7 @@ impl VolumeTable {
     }
 
     fn running_writers(&self, path: &str) -> Vec<Container> {
-        let names = [
-            PathBuf::from(path),
-            fs::canonicalize(path).unwrap_or_else(|_| path.into()),
-        ];
-        let reaches = |source: String| {
-            names.iter().any(|name| {
-                Path::new(&source).starts_with(name)
-                    || (name.starts_with(&source) && !is_system_path(&source))
-            })
-        };
-        let mut all = self.containers.with_mount(&|point| {
-            let source = match point.kind {
-                MountType::Volume => self.driver().bound_path(&point.name),
-                _ => Some(point.source.clone()),
-            };
-            point.rw && source.is_some_and(reaches)
-        });
-        all.retain(|user| self.is_running(user));
-        all
+        self.running_with(path, |point| point.rw)
     }
 
     fn check_no_writer(&self, path: &str) -> Result<()> {

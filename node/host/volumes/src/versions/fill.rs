@@ -124,7 +124,7 @@ impl Restoring {
             // A running container could redirect the writes into an exposed shelf.
             is_deferred: wanted.replace == Replace::Discard
                 || (spot.as_ref().is_some_and(|spot| spot.is_exposed)
-                    && !table.running_with(name).is_empty()),
+                    && !table.running_with(name, |_| true).is_empty()),
             is_filled: returning.is_some(),
             is_cleared: false,
             name: wanted.name,
@@ -255,6 +255,9 @@ impl Restoring {
             }
             file::sync_file_system(&item.work).map_err(io("sync", item.work.display()))?;
             item.is_filled = true;
+            if item.spot.is_some() {
+                self.table.check_replaceable(item)?;
+            }
         }
         self.save(&mut journal)
     }
@@ -319,7 +322,13 @@ impl VolumeTable {
 
     fn check_replaceable(&self, item: &Item) -> Result<()> {
         self.check_complete(&item.name)?;
-        match self.is_occupied(item)? && item.replace == Replace::Refuse {
+        let new = item.is_filled.then_some(item.new.as_path());
+        let loses_nothing = || {
+            item.spot
+                .as_ref()
+                .is_some_and(|spot| spot.is_part_of(new).unwrap_or(false))
+        };
+        match self.is_occupied(item)? && item.replace == Replace::Refuse && !loses_nothing() {
             true => Err(Error::conflict(format!(
                 "{} is not empty",
                 shown(&item.name, &item.path)

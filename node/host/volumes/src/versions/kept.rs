@@ -2,7 +2,6 @@
 
 use super::spot::{self, Spot};
 use super::{hash, seconds};
-use crate::containers::Container;
 use crate::data::{Tar, archive_error, open};
 use crate::error::{Error, Result, blocking, io};
 use crate::table::{LOCAL, VolumeTable, error};
@@ -10,8 +9,6 @@ use crate::{browse, pipe};
 use serde::de::DeserializeOwned;
 use shoal_api_types::backup::KeptCopy;
 use shoal_api_types::event::STACK;
-use shoal_api_types::mount::{MountPoint, MountType};
-use shoal_node_core_host::data::is_system_path;
 use shoal_node_drivers_archive as archive;
 use shoal_node_drivers_volumes::Mark;
 use shoal_node_os::file;
@@ -266,54 +263,8 @@ impl VolumeTable {
         })
     }
 
-    /// Whether the mount has the volume, or a part of the host path, or can write to it from above.
-    pub(crate) fn reaches(&self, point: &MountPoint, name: &str) -> bool {
-        let is_within = |path: &str| {
-            Path::new(path).starts_with(name)
-                || (point.rw && !is_system_path(path) && Path::new(name).starts_with(path))
-        };
-        match point.kind {
-            MountType::Volume if name.starts_with('/') => self
-                .driver()
-                .bound_path(&point.name)
-                .is_some_and(|path| is_within(&path)),
-            MountType::Volume => point.name == name,
-            MountType::Bind => is_within(&point.source),
-            _ => false,
-        }
-    }
-
-    pub(super) fn running_with(&self, name: &str) -> Vec<Container> {
-        let real = |path: &str| Some(std::fs::canonicalize(path).ok()?.display().to_string());
-        let folder = Some(name).filter(|name| name.starts_with('/')).and_then(real);
-        let is_linked = |point: &MountPoint| {
-            let folder = folder.as_ref().filter(|_| point.kind == MountType::Bind);
-            folder.is_some_and(|folder| {
-                real(&point.source).is_some_and(|source| {
-                    self.reaches(
-                        &MountPoint {
-                            source,
-                            ..point.clone()
-                        },
-                        folder,
-                    )
-                })
-            })
-        };
-        let mut users = self.containers.with_mount(&|_| true);
-        users.retain(|user| {
-            self.is_running(user)
-                && user
-                    .mounts
-                    .points
-                    .iter()
-                    .any(|point| self.reaches(point, name) || is_linked(point))
-        });
-        users
-    }
-
     pub(super) fn check_unused(&self, name: &str) -> Result<()> {
-        self.running_with(name).first().map_or(Ok(()), |user| {
+        self.running_with(name, |_| true).first().map_or(Ok(()), |user| {
             Err(Error::conflict(format!(
                 "{} is in use by the running container {}",
                 spot::shown(name, ""),

@@ -17,6 +17,7 @@ mod switch;
 
 pub use fill::{NewCopy, Wanted};
 pub use journal::Restoring;
+pub use spot::SQLITE_JOURNALS;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

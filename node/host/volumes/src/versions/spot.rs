@@ -2,6 +2,7 @@
 
 use crate::error::{Error, Result, io};
 use crate::table::VolumeTable;
+use crate::version::BACKUPS_ATTRIBUTE;
 use serde::{Deserialize, Serialize};
 use shoal_api_types::backup::KEPT_DIRECTORY;
 use shoal_node_core_host::binds;
@@ -14,6 +15,11 @@ use std::path::{Component, Path, PathBuf};
 
 /// They stay where they are when a mount point's contents move.
 const FIXTURES: [&str; 2] = [KEPT_DIRECTORY, "lost+found"];
+
+/// The suffixes of the files that SQLite applies to whatever database has the name.
+pub const SQLITE_JOURNALS: [&str; 2] = ["-wal", "-journal"];
+/// Bounds the comparison of live files with a new copy. Each entry counts as a block too.
+const COMPARED_BYTES_MAX: u64 = 16 << 20;
 
 /// A host folder or file, or a path in a folder or volume.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -64,6 +70,17 @@ impl VolumeTable {
         if !path.is_empty() && parent.canonicalize().ok().as_deref() != Some(parent) {
             return refuse("is in a directory that is missing or a symbolic link: restore that directory");
         }
+        let has_journal = |suffix: &&str| {
+            fs::metadata(format!("{}{suffix}", live.display()))
+                .is_ok_and(|found| found.is_file() && found.len() > 0)
+        };
+        if !path.is_empty()
+            && let Some(suffix) = SQLITE_JOURNALS.into_iter().find(has_journal)
+        {
+            return refuse(&format!(
+                "is a database, and the live {path}{suffix} would damage another version of it: name their directory instead"
+            ));
+        }
         let mounts = file::read_text("/proc/self/mountinfo").map_err(io("read", "the mount table"))?;
         let mount_of =
             |path: &Path| binds::mounted_at(&mounts, &path.to_string_lossy()).map(|mount| mount.point);
@@ -104,6 +121,38 @@ impl Spot {
             Ok(found) if found.is_dir() => Ok(fs::read_dir(&self.live)?.next().is_some()),
             found => found.map(|_| true),
         }
+    }
+
+    /// Whether `new` has all the live files, as with a project's checkout. Without `new`, whether they are few enough to tell.
+    pub fn is_part_of(&self, new: Option<&Path>) -> io::Result<bool> {
+        let (mut open, mut bytes) = (vec![(self.live.clone(), new.map(Path::to_owned))], 0u64);
+        while let Some((live, new)) = open.pop() {
+            let own = live.symlink_metadata()?;
+            bytes = bytes.saturating_add(own.len().max(4096));
+            if bytes > COMPARED_BYTES_MAX || self.is_exposed {
+                return Ok(false);
+            }
+            if let Some(new) = &new {
+                let other = new.symlink_metadata()?;
+                if own.file_type() != other.file_type()
+                    || (own.is_file() && (own.len() != other.len() || fs::read(&live)? != fs::read(new)?))
+                    || live.read_link().ok() != new.read_link().ok()
+                {
+                    return Ok(false);
+                }
+            }
+            for entry in own
+                .is_dir()
+                .then(|| fs::read_dir(&live))
+                .transpose()?
+                .into_iter()
+                .flatten()
+            {
+                let name = entry?.file_name();
+                open.push((live.join(&name), new.as_ref().map(|new| new.join(&name))));
+            }
+        }
+        Ok(true)
     }
 
     pub fn make_shelf(&self) -> io::Result<()> {
@@ -203,7 +252,10 @@ fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
     let (source, target) = (File::open(from)?, File::open(to)?);
     let metadata = source.metadata()?;
     fchown(&target, Some(metadata.uid()), Some(metadata.gid()))?;
-    xattrs::set(&target, &xattrs::all(&source)?)?;
+    let mut attributes = xattrs::all(&source)?;
+    // With an earlier count, the mount point would look reverted.
+    attributes.retain(|(name, _)| name != BACKUPS_ATTRIBUTE.as_bytes());
+    xattrs::set(&target, &attributes)?;
     target.set_permissions(metadata.permissions())?;
     for entry in entries(from)? {
         fs::rename(&entry, to.join(entry.file_name().unwrap_or_default()))?;

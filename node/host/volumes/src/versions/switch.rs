@@ -26,7 +26,7 @@ impl Restoring {
             .into_iter()
             .filter(|_| journal.stops && journal.phase < Phase::Switching);
         let mut users: Vec<_> = names
-            .flat_map(|name| self.table.running_with(&name))
+            .flat_map(|name| self.table.running_with(&name, |_| true))
             .filter(|user| !user.is_task)
             .collect();
         users.sort_by(|a, b| a.name.cmp(&b.name));

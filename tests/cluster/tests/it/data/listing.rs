@@ -63,6 +63,9 @@ fn a_single_host_lists_its_versions_without_its_target() {
         shoal(&host, &format!("data rm db --version {id}"), status, &[]);
     }
     assert_eq!(list(&format!("data ls db {KINDS}")), "live snapshot");
+    ok(&host, "rm -f db web");
+    assert_eq!(list(&format!("data ls data {KINDS}")), "live snapshot");
+    shoal(&host, PROTECTION, 0, &["uploads=unused"]);
 }
 
 #[test]

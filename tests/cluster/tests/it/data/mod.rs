@@ -3,6 +3,8 @@
 mod disks;
 mod history;
 mod listing;
+mod mishaps;
+mod neighbours;
 mod recovery;
 mod restore;
 mod scope;

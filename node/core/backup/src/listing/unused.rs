@@ -1,0 +1,70 @@
+//! Data without containers, as after `compose down`, a restore with `--as`, or the return of a lost node.
+
+use super::{Entry, Facts, place};
+use crate::containers::ANONYMOUS;
+use shoal_api_types::backup::{DataProtection, DataStatus, ListedKind, ListedVersion};
+use shoal_api_types::event::STACK;
+use shoal_api_types::volume::Volume;
+use shoal_node_core_cluster::volumes::records;
+use shoal_raft_objects::{CopyState, VolumeStorage};
+use shoal_raft_store::State;
+
+/// Describes the copies of `items` that other nodes still have under the same names.
+pub(super) fn outdated(state: &State, items: &[String]) -> Vec<String> {
+    let copies = items.iter().flat_map(|name| records::named(state, name));
+    copies
+        .filter(|copy| copy.state == CopyState::Outdated)
+        .filter_map(|copy| {
+            let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
+            Some(format!(
+                "{node} has the former copy of {name}, perhaps with writes that no version has: to return to it, stop its services and \
+                 run `shoal volume use {node}/{name}`"
+            ))
+        })
+        .collect()
+}
+
+pub(super) fn add(all: &mut Vec<Entry>, facts: &Facts, node: &str, volume: &Volume) {
+    let (name, labels, state) = (&volume.name, &volume.labels, &facts.state);
+    let record = records::named(state, name).find(|copy| {
+        state
+            .node(&copy.node)
+            .is_some_and(|own| own.display_name() == node)
+    });
+    if labels.contains_key(ANONYMOUS)
+        || VolumeStorage::of(&volume.driver, volume.options.keys()) != VolumeStorage::Local
+        || facts.kept.iter().any(|copy| copy.node == node && copy.location == *name)
+        // Only the current copy of a service's volume is live.
+        || record.is_some_and(|copy| copy.missing || copy.empty || matches!(copy.state, CopyState::Outdated | CopyState::Reserved))
+    {
+        return;
+    }
+    let fits =
+        |entry: &Entry| (entry.status.node == node && entry.status.contents.contains(name)).then_some(true);
+    let entry = place(all, fits, || DataStatus {
+        name: name.clone(),
+        stack: labels
+            .get(STACK)
+            .or(labels.get("com.docker.compose.project"))
+            .cloned()
+            .unwrap_or_default(),
+        node: node.to_owned(),
+        contents: vec![name.clone()],
+        protection: DataProtection::Unused,
+        ..DataStatus::default()
+    });
+    let versions = &mut entry.status.versions;
+    match versions
+        .iter_mut()
+        .find(|version| version.kind == ListedKind::Live)
+    {
+        Some(live) if live.contents.contains(name) => {}
+        Some(live) => live.contents.push(name.clone()),
+        None => versions.push(ListedVersion {
+            id: ListedKind::Live.name().into(),
+            location: node.to_owned(),
+            contents: vec![name.clone()],
+            ..ListedVersion::default()
+        }),
+    }
+}
