@@ -122,9 +122,13 @@ pub trait Services: Send + Sync {
     fn last_known_service(&self, _id: &str) -> Option<Service> {
         None
     }
-    /// `registry_auth` is `X-Registry-Auth` as it came.
-    async fn create_service(&self, spec: ServiceSpec, registry_auth: String)
-    -> Result<ServiceCreateResponse>;
+    /// `registry_auth` is `X-Registry-Auth` as it came, and `hold_history` is as in [`UpdateService`].
+    async fn create_service(
+        &self,
+        spec: ServiceSpec,
+        registry_auth: String,
+        hold_history: bool,
+    ) -> Result<ServiceCreateResponse>;
     async fn update_service(
         &self,
         id: &str,

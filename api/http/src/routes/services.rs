@@ -73,12 +73,22 @@ async fn explain(State(api): Api, Path(id): Path<String>) -> Answer {
     Ok(reply::json(&api.swarm.control()?.explain_service(&id).await?))
 }
 
-async fn create(State(api): Api, Version(version): Version, headers: HeaderMap, body: Body) -> Answer {
+async fn create(
+    State(api): Api,
+    Version(version): Version,
+    params: Params,
+    headers: HeaderMap,
+    body: Body,
+) -> Answer {
     let mut spec: ServiceSpec = body::json(&headers, body).await?;
     gates::service(&mut spec, version);
     api.windows_drives.map_service(&mut spec);
     let auth = body::registry_auth_raw(&headers);
-    let created = api.swarm.control()?.create_service(spec, auth).await?;
+    let created = api
+        .swarm
+        .control()?
+        .create_service(spec, auth, params.flag("holdHistory"))
+        .await?;
     Ok(reply::json_with(StatusCode::CREATED, &created))
 }
 

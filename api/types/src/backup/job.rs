@@ -129,6 +129,11 @@ pub struct JobReport {
     pub own_point: Option<String>,
     /// Of the volumes that were backed up or restored.
     pub identities: BTreeMap<String, VolumeIdentity>,
+    /// Of each part of a backup of files.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sizes: BTreeMap<String, super::SavedSize>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unsaved: Vec<super::UnsavedPath>,
     /// Of the volumes that were backed up.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub counts: crate::transfer::BackupCounts,

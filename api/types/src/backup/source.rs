@@ -61,6 +61,18 @@ pub const UNAPPROVED: &str = "unapproved/";
 const OF_NODES: &str = "nodes/";
 
 impl Source {
+    /// The host paths that it should save, and that its last backup could not copy.
+    pub fn unsaved(&self) -> impl Iterator<Item = &UnsavedPath> {
+        let all = self.last.iter().flat_map(|last| &last.unsaved);
+        all.filter(|one| self.subject.folders.contains(&one.path))
+    }
+
+    /// Describes the data that it leaves out, apart from what is excluded.
+    pub fn omissions(&self) -> Vec<String> {
+        let unsaved = self.unsaved().map(|one| format!("host path {}", one.path));
+        self.subject.skipped.iter().cloned().chain(unsaved).collect()
+    }
+
     /// The counts that its volumes must have reached. Forgetting a volume's identity accepts older data.
     pub fn required_counts(&self) -> crate::transfer::BackupCounts {
         let mut counts = self
@@ -156,6 +168,30 @@ pub struct GoodBackup {
     pub frozen_ms: u64,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub counts: crate::transfer::BackupCounts,
+    /// By volume name, host path or [`DUMP_ITEM`]. Empty if they are unknown.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub sizes: BTreeMap<String, SavedSize>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unsaved: Vec<UnsavedPath>,
+}
+
+/// Stands for the dump among the names of volumes.
+pub const DUMP_ITEM: &str = "(dump)";
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SavedSize {
+    pub bytes: u64,
+    pub files: u64,
+}
+
+/// A host path that a backup could not copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UnsavedPath {
+    pub path: String,
+    /// May name files, so it is only for admins.
+    pub message: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -65,7 +65,7 @@ pub fn state(status: &SourceStatus) -> &'static str {
         (source.check_failure.is_some(), "check failed"),
         (status.overdue, "overdue"),
         (source.last.is_none(), "pending"),
-        (!source.subject.skipped.is_empty(), "partial"),
+        (!source.omissions().is_empty(), "partial"),
     ];
     let found = states.into_iter().find(|(holds, _)| *holds);
     found.map_or("ok", |(_, state)| state)
@@ -93,9 +93,8 @@ pub fn notes(status: &SourceStatus) -> Vec<String> {
         ))
     });
     let skipped = source
-        .subject
-        .skipped
-        .iter()
+        .omissions()
+        .into_iter()
         .map(|what| format!("not backed up: {what}"));
     let command = format!("shoal backup approve {}/{}", source.target, source.name);
     let approval = source

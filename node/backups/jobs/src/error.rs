@@ -5,7 +5,7 @@ use shoal_api_types::backup::{FailureKind, JobError};
 use shoal_node_points as points;
 use std::fmt::Display;
 
-pub(crate) type Result<T> = std::result::Result<T, JobError>;
+pub(crate) type Result<T, E = JobError> = std::result::Result<T, E>;
 
 pub fn api_error(error: JobError) -> backend::Error {
     use FailureKind::*;

@@ -4,6 +4,7 @@
 //! runs. Called by `node/backups/scheduler`, directly or through `api/http` on the volume's node.
 
 mod cluster;
+mod contents;
 mod counts;
 mod dump;
 mod error;

@@ -2,14 +2,35 @@
 
 use crate::Jobs;
 use crate::error::{Result, no_point};
-use shoal_api_types::backup::StoredSnapshot;
+use shoal_api_types::backup::{JobError, StoredSnapshot};
 use shoal_node_drivers_restic::{Description, DraftFile, Session};
-use shoal_node_points::{Draft, Request, StoredFile, Tree};
+use shoal_node_points::{self as points, Draft, Request, StoredFile, Tree};
 
 pub(crate) struct Captured {
     /// With a draft, most of its files are stand-ins without data.
     pub tree: Tree,
     draft: Option<String>,
+}
+
+pub(crate) struct NotCaptured {
+    pub error: JobError,
+    /// Set if the point itself has failed.
+    pub cause: Option<Box<points::Error>>,
+}
+
+impl From<JobError> for NotCaptured {
+    fn from(error: JobError) -> Self {
+        Self { error, cause: None }
+    }
+}
+
+impl From<points::Error> for NotCaptured {
+    fn from(cause: points::Error) -> Self {
+        Self {
+            error: no_point(cause.clone()),
+            cause: Some(cause.into()),
+        }
+    }
 }
 
 impl Jobs {
@@ -18,19 +39,16 @@ impl Jobs {
         &self,
         parts: &[(&Session, &Description)],
         request: Request,
-    ) -> Result<Captured> {
-        let mut capture = self.points.open(request).await.map_err(no_point)?;
+    ) -> Result<Captured, NotCaptured> {
+        let mut capture = self.points.open(request).await?;
         if let [(session, description)] = parts {
             let draft;
-            (capture, draft) = capture
-                .draft(description.exclude.clone())
-                .await
-                .map_err(no_point)?;
+            (capture, draft) = capture.draft(description.exclude.clone()).await?;
             if let Some(draft) = draft {
                 let id = session.save_draft(&draft.path(), description).await?;
                 let tree = async {
                     let draft = list(session, &id, draft).await?;
-                    capture.tree(Some(draft)).await.map_err(no_point)
+                    capture.tree(Some(draft)).await.map_err(NotCaptured::from)
                 };
                 let tree = tree.await;
                 if tree.is_err() {
@@ -42,7 +60,7 @@ impl Jobs {
                 });
             }
         }
-        let tree = capture.tree(None).await.map_err(no_point)?;
+        let tree = capture.tree(None).await?;
         Ok(Captured { tree, draft: None })
     }
 }

@@ -1,23 +1,21 @@
 //! Backups of volumes and host paths. Several backups share one point, and each uploads its own part of it.
 
-use crate::Jobs;
 use crate::dump::SpooledDump;
 use crate::error::{Result, blocking, failed};
 use crate::manifest::{MANIFEST, Manifest, Root, SavedVolume};
-use crate::upload::Captured;
+use crate::upload::{Captured, NotCaptured};
+use crate::{Jobs, contents};
 use shoal_api_backend::{self as backend, Containers, ListContainers};
 use shoal_api_types::backup::{
-    BackupJob, FailureKind, JobError, JobReport, Repository, dump_entry, folder_tag, snapshot_entry,
+    BackupJob, DUMP_ITEM, FailureKind, JobError, JobReport, Repository, SavedSize, dump_entry, folder_tag,
+    snapshot_entry,
 };
 use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::labels::{MAX_FREEZE_DEFAULT, MAX_FREEZE_FIXED};
 use shoal_api_types::volume::Volume;
-use shoal_node_core_cluster::volumes::is_system_path;
 use shoal_node_drivers_restic::{Description, Session};
 use shoal_node_points::{Request, Tree};
-use std::collections::BTreeSet;
-use std::io;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A backup of files that is ready for its point.
@@ -26,12 +24,14 @@ struct Part {
     job: BackupJob,
     description: Description,
     dump: Option<SpooledDump>,
+    /// Has what was left out.
+    report: JobReport,
 }
 
 enum Begun {
-    Ready(Part),
+    Ready(Box<Part>),
     /// It was a dump alone.
-    Done(JobReport),
+    Done(Box<JobReport>),
 }
 
 impl Jobs {
@@ -55,7 +55,7 @@ impl Jobs {
         let mut parts = Vec::new();
         for one in &begun {
             if let Ok(Begun::Ready(part)) = one {
-                parts.push(part);
+                parts.push(&**part);
             }
         }
         let joint = match parts.len() {
@@ -70,12 +70,12 @@ impl Jobs {
         for one in begun {
             results.push(match (one, &joint) {
                 (Err(error), _) => Err(error),
-                (Ok(Begun::Done(report)), _) => Ok(report),
-                (Ok(Begun::Ready(part)), Some(Ok(captured))) => self.save_part(part, captured, &names).await,
+                (Ok(Begun::Done(report)), _) => Ok(*report),
+                (Ok(Begun::Ready(part)), Some(Ok(captured))) => self.save_part(*part, captured, &names).await,
                 (Ok(Begun::Ready(part)), Some(Err(why))) => {
-                    self.save_alone(part, Some(why.to_string())).await
+                    self.save_alone(*part, Some(why.error.to_string())).await
                 }
-                (Ok(Begun::Ready(part)), None) => self.save_alone(part, None).await,
+                (Ok(Begun::Ready(part)), None) => self.save_alone(*part, None).await,
             });
         }
         for result in &mut results {
@@ -89,40 +89,29 @@ impl Jobs {
         let session = self.session(repository).await?;
         // No service is frozen or dumped for a target that is down.
         session.prepare().await?;
-        let job = blocking(move || only_data(job)).await?;
+        let table = self.engine.volumes.table().clone();
+        let (job, report) = blocking(move || contents::select(&table, job)).await?;
         let dump = match &job.dump {
             Some(dump) if !job.adds_dump || job.volumes.is_empty() => {
-                return self.back_up_dump(&session, &job, dump).await.map(Begun::Done);
+                let saved = self.back_up_dump(&session, &job, dump).await?;
+                return Ok(Begun::Done(Box::new(JobReport {
+                    unsaved: report.unsaved,
+                    ..saved
+                })));
             }
             Some(dump) => Some(self.spool_dump(dump).await?),
             None => None,
         };
-        let (folders, volumes): (Vec<_>, Vec<_>) = job
-            .volumes
-            .keys()
-            .cloned()
-            .partition(|name| name.starts_with('/'));
-        let description = Description {
-            host: job.host.clone(),
-            tags: folders
-                .iter()
-                .map(|path| folder_tag(path))
-                .chain(job.tags.clone())
-                .collect(),
-            volumes,
-            dump: dump.is_some(),
-            exclude: job.exclude.clone(),
-            ..Description::default()
-        };
-        Ok(Begun::Ready(Part {
+        Ok(Begun::Ready(Box::new(Part {
             session,
+            description: describe(&job),
             job,
-            description,
             dump,
-        }))
+            report,
+        })))
     }
 
-    async fn capture_parts(&self, parts: &[&Part]) -> Result<Captured> {
+    async fn capture_parts(&self, parts: &[&Part]) -> Result<Captured, NotCaptured> {
         let mut request = Request {
             max_freeze: Duration::MAX,
             ..Request::default()
@@ -143,7 +132,8 @@ impl Jobs {
                     return Err(JobError::new(
                         FailureKind::Point,
                         format!("they know different versions of {name}"),
-                    ));
+                    )
+                    .into());
                 }
             }
             snapshots.push((&part.session, &part.description));
@@ -151,10 +141,7 @@ impl Jobs {
         for part in parts {
             let file = dump_entry(&part.description.volumes);
             if part.dump.is_some() && request.volumes.iter().any(|name| name == file) {
-                return Err(JobError::new(
-                    FailureKind::Point,
-                    "a volume has the name of a dump",
-                ));
+                return Err(JobError::new(FailureKind::Point, "a volume has the name of a dump").into());
             }
         }
         // The default of one part must not give way beyond the label of another.
@@ -167,8 +154,21 @@ impl Jobs {
         self.capture(&snapshots, request).await
     }
 
-    async fn save_alone(&self, part: Part, own_point: Option<String>) -> Result<JobReport> {
-        let captured = self.capture_parts(&[&part]).await?;
+    async fn save_alone(&self, mut part: Part, own_point: Option<String>) -> Result<JobReport> {
+        let captured = loop {
+            let NotCaptured { error, cause } = match self.capture_parts(&[&part]).await {
+                Ok(captured) => break captured,
+                Err(failure) => failure,
+            };
+            let culprit = match cause.filter(|_| part.job.volumes.len() > 1) {
+                Some(cause) => self.points.culprit(&cause, contents::new_paths(&part.job)).await,
+                None => None,
+            };
+            let Some(path) = culprit else { return Err(error) };
+            let why = format!("host path {path} cannot be copied: {error}");
+            contents::leave_out(&mut part.job, &mut part.report, path, why);
+            part.description = describe(&part.job);
+        };
         let report = self.save_part(part, &captured, &BTreeSet::new()).await?;
         Ok(JobReport { own_point, ..report })
     }
@@ -185,6 +185,7 @@ impl Jobs {
             job,
             mut description,
             dump,
+            mut report,
         } = part;
         for name in names {
             if !job.volumes.contains_key(name) {
@@ -195,7 +196,15 @@ impl Jobs {
         self.write_manifest(tree, job.volumes.keys().cloned().collect())
             .await?;
         let file = tree.path().join(dump_entry(&description.volumes));
+        report.sizes.extend(sizes(tree, &job).await?);
         if let Some(dump) = &dump {
+            let bytes = tokio::fs::metadata(&dump.path)
+                .await
+                .map_err(failed("measure the dump"))?
+                .len();
+            report
+                .sizes
+                .insert(DUMP_ITEM.into(), SavedSize { bytes, files: 1 });
             tokio::fs::hard_link(&dump.path, &file)
                 .await
                 .map_err(failed("add the dump to the files"))?;
@@ -212,7 +221,7 @@ impl Jobs {
             snapshots: vec![saved?],
             frozen_ms: tree.point.frozen.as_millis() as u64,
             identities,
-            ..Default::default()
+            ..report
         })
     }
 
@@ -249,23 +258,33 @@ impl Jobs {
     }
 }
 
-/// Drops the host paths that hold no data. One that was saved before stays, so that its loss fails the backup.
-fn only_data(mut job: BackupJob) -> Result<BackupJob> {
-    let all = Vec::from_iter(job.volumes.keys().cloned()).join(", ");
-    job.volumes
-        .retain(|name, previous| !name.starts_with('/') || previous.is_some() || may_be_data(name.as_ref()));
-    if job.volumes.is_empty() && job.dump.is_none() {
-        let why = format!(
-            "there are no files to back up at {all}: create them, or use the label shoal.data=disposable instead of a backup"
-        );
-        return Err(JobError::new(FailureKind::Config, why));
+fn describe(job: &BackupJob) -> Description {
+    let (folders, volumes): (Vec<_>, Vec<_>) = job
+        .volumes
+        .keys()
+        .cloned()
+        .partition(|name| name.starts_with('/'));
+    let tags = folders.iter().map(|path| folder_tag(path));
+    Description {
+        host: job.host.clone(),
+        tags: tags.chain(job.tags.clone()).collect(),
+        volumes,
+        dump: job.dump.is_some(),
+        exclude: job.exclude.clone(),
+        ..Description::default()
     }
-    Ok(job)
 }
 
-fn may_be_data(path: &Path) -> bool {
-    match path.canonicalize() {
-        Ok(real) => (real.is_dir() || real.is_file()) && !is_system_path(&real.to_string_lossy()),
-        Err(error) => error.kind() != io::ErrorKind::NotFound,
-    }
+async fn sizes(tree: &Tree, job: &BackupJob) -> Result<BTreeMap<String, SavedSize>> {
+    let (top, names) = (
+        tree.path().to_owned(),
+        Vec::from_iter(job.volumes.keys().cloned()),
+    );
+    let excluded = Vec::from_iter(job.exclude.iter().map(|path| top.join(path)));
+    let measure = move |name: String| {
+        let size = contents::measure(&top.join(snapshot_entry(&name)), &excluded);
+        size.map_err(failed(format!("measure {name}")))
+            .map(|size| (name, size))
+    };
+    blocking(move || names.into_iter().map(measure).collect()).await
 }

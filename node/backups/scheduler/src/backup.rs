@@ -282,9 +282,7 @@ impl Scheduler {
         let good = GoodBackup {
             time,
             duration_ms: began.elapsed().as_millis() as u64,
-            frozen_ms: report.frozen_ms,
-            counts: report.counts.clone(),
-            ..records::backup_of(snapshot)
+            ..records::reported(&source.subject, snapshot, &report)
         };
         let record = |all: &mut Vec<BackupSource>| {
             records::succeeded(all, source, &good, &records::identities(&report), now());
@@ -312,9 +310,10 @@ impl Scheduler {
         }
         let saved = snapshot.folders();
         for path in source.subject.folders.iter().filter(|path| !saved.contains(path)) {
-            say(format!(
-                "skipped {path}: it is absent, a socket or a part of the system"
-            ));
+            say(match good.unsaved.iter().find(|one| one.path == *path) {
+                Some(one) => format!("WARNING: not backed up: {}", one.message),
+                None => format!("skipped {path}: it is a socket, a device or a part of the system"),
+            });
         }
         if source.subject.adds_dump && !snapshot.dump {
             say("WARNING: it is not running, so the snapshot has its files but no dump".into());

@@ -30,9 +30,9 @@ impl Scheduler {
             self.update(source, is_same, history::accept_size).await?;
         }
         let (stored, target) = self.reload(source).await?;
-        if let Some(before) = stored.shrunk.first() {
+        if let Some(history::Loss { what, before, .. }) = history::loss(&stored) {
             let warning = format!(
-                "WARNING: most of its data or files are gone since snapshot {:.8}, which is kept with all earlier ones: see `shoal status`",
+                "WARNING: {what} has lost most of its data or files since snapshot {:.8}, which is kept with all earlier ones: see `shoal status`",
                 before.snapshot
             );
             progress.report(&source.name, warning);

@@ -61,7 +61,8 @@ impl Scheduler {
             progress.conclude("back up", results)?;
             let mut partial = this.stored_sources().await?;
             partial.retain(|source| {
-                let is_partial = !source.subject.skipped.is_empty() && !source.subject.allows_partial;
+                let is_partial = (!source.subject.skipped.is_empty() && !source.subject.allows_partial)
+                    || source.unsaved().next().is_some();
                 is_partial && !is_state(source) && selected.iter().any(|own| is_same(own, source))
             });
             Ok(match partial.is_empty() {

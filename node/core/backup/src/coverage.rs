@@ -2,7 +2,7 @@
 
 use crate::records::contents;
 use crate::sets::{Set, below, describe};
-use shoal_api_types::backup::{Source, Subject};
+use shoal_api_types::backup::{GoodBackup, Source, Subject};
 
 #[derive(Debug, Default)]
 pub struct Coverage<'a> {
@@ -12,10 +12,31 @@ pub struct Coverage<'a> {
     pub omitted: Vec<String>,
     /// Describes the data that only a dump stands for.
     pub dumped: Vec<String>,
+    /// Describes the data that was added after the last backup.
+    pub added: Vec<String>,
 }
 
 pub fn of<'a>(set: &Set, all: impl Iterator<Item = &'a Source>) -> Coverage<'a> {
-    let mut coverage = of_data(&set.valued(), all);
+    let data = set.valued();
+    let mut coverage = of_data(&data, all);
+    for item in contents(&data) {
+        let savers = || {
+            coverage
+                .sources
+                .iter()
+                .filter(|source| saves(&source.subject, item))
+        };
+        let is_in = |top: &String| below(item, top).is_some();
+        let lacks = |last: &GoodBackup| !last.sizes.is_empty() && !last.sizes.keys().any(is_in);
+        if savers().next().is_none() {
+            continue;
+        }
+        if savers().all(|source| source.unsaved().any(|one| is_in(&one.path))) {
+            coverage.omitted.push(describe(item));
+        } else if savers().all(|source| source.last.as_ref().is_some_and(lacks)) {
+            coverage.added.push(describe(item));
+        }
+    }
     if coverage.sources.iter().any(|source| source.subject.dump) {
         let (dumped, omitted) = (set.dumped(), std::mem::take(&mut coverage.omitted));
         (coverage.dumped, coverage.omitted) = omitted.into_iter().partition(|item| dumped.contains(item));
@@ -25,23 +46,26 @@ pub fn of<'a>(set: &Set, all: impl Iterator<Item = &'a Source>) -> Coverage<'a> 
 
 /// For the result of [`Set::valued`]. What a dump stands for counts as omitted.
 pub fn of_data<'a>(data: &Subject, all: impl Iterator<Item = &'a Source>) -> Coverage<'a> {
-    let is_related = |subject: &Subject| {
+    let is_own = |subject: &Subject| {
         let is_member = subject.members.iter().any(|member| data.members.contains(member));
         let is_other_replica = !subject.volumes.is_empty()
             && !data.volumes.is_empty()
             && !subject.volumes.iter().any(|name| data.volumes.contains(name));
-        subject.node_id == data.node_id
-            && ((subject.kind == data.kind && is_member && !is_other_replica)
-                || contents(data).any(|item| saves(subject, item)))
+        (subject.kind == data.kind && is_member && !is_other_replica)
+            || contents(subject).any(|item| !subject.dump && contents(data).any(|own| own == item))
     };
-    let sources: Vec<_> = all
-        .filter(|source| source.active && is_related(&source.subject))
-        .collect();
+    let (mut sources, mut others): (Vec<_>, Vec<_>) = all
+        .filter(|source| source.active && source.subject.node_id == data.node_id)
+        .partition(|source| is_own(&source.subject));
+    // The backup of a folder above it matters only to data that has no other.
+    let is_left = |item: &str| !sources.iter().any(|source| saves(&source.subject, item));
+    others.retain(|other| contents(data).any(|item| saves(&other.subject, item) && is_left(item)));
+    sources.extend(others);
     let subjects: Vec<_> = sources.iter().map(|source| &source.subject).collect();
     Coverage {
         omitted: omitted(data, &subjects),
-        dumped: Vec::new(),
         sources,
+        ..Coverage::default()
     }
 }
 

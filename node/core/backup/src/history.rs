@@ -1,8 +1,9 @@
 //! Holds on a source's history: after a change of its policy that no admin made, and after its data has shrunk sharply.
 //! [`retention`](crate::retention) obeys them.
 
+use crate::sets::describe;
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{GoodBackup, HeldPolicy, Policy, Source, Subject};
+use shoal_api_types::backup::{DUMP_ITEM, GoodBackup, HeldPolicy, Policy, SavedSize, Source, Subject};
 use shoal_api_types::labels::{
     BACKUP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_SCHEDULE_DEFAULT, BACKUP_TIMEZONE, Retention, backup_targets,
 };
@@ -118,23 +119,75 @@ pub fn accept_size(source: &mut Source) {
 
 /// Compares a new backup with the last one. A hold ends when the data is back, as after a restore.
 pub(crate) fn compare_size(source: &mut Source, new: &GoodBackup) {
-    let is_back = |old: u64, new: u64| new >= old - old / 10;
-    source
-        .shrunk
-        .retain(|old| !(is_back(old.bytes, new.bytes) && is_back(old.files, new.files)));
-    if let Some(old) = source.last.as_ref().filter(|old| has_shrunk(old, new)) {
+    source.shrunk.retain(|old| {
+        !pairs(old, new).all(|(_, old, new)| is_back(old, new))
+            || !old.sizes.keys().all(|name| new.sizes.contains_key(name))
+    });
+    if let Some(last) = source.last.as_ref().filter(|old| has_shrunk(old, new)) {
+        // The hold waits only for the parts that have shrunk.
+        let mut before = last.clone();
+        before
+            .sizes
+            .retain(|name, old| new.sizes.get(name).is_some_and(|new| is_lost(*old, *new)));
         source.shrunk.truncate(HOLDS_MAX - 1);
-        source.shrunk.push(old.clone());
+        source.shrunk.push(before);
     }
 }
 
-fn has_shrunk(old: &GoodBackup, new: &GoodBackup) -> bool {
-    let is_halved = |old: u64, new: u64, lost_min: u64| new < old / 2 && old - new >= lost_min;
+/// The cause of a hold.
+pub struct Loss<'a> {
+    pub what: String,
+    pub before: &'a GoodBackup,
+    /// Before, and in the last backup.
+    pub bytes: [u64; 2],
+}
+
+pub fn loss(source: &Source) -> Option<Loss<'_>> {
+    let (before, last, name) = (source.shrunk.first()?, source.last.as_ref()?, &source.name);
+    let (part, old, new) = pairs(before, last).min_by_key(|(_, old, new)| is_back(*old, *new))?;
+    let what = match part {
+        Some(DUMP_ITEM) => format!("the dump of {name}"),
+        Some(item) => format!("{} of {name}", describe(item)),
+        None => name.clone(),
+    };
+    Some(Loss {
+        what,
+        before,
+        bytes: [old.bytes, new.bytes],
+    })
+}
+
+/// The sizes of each part that both have, and then those of the whole.
+fn pairs<'a>(
+    old: &'a GoodBackup,
+    new: &'a GoodBackup,
+) -> impl Iterator<Item = (Option<&'a str>, SavedSize, SavedSize)> {
     // One file is the manifest.
-    let is_emptied = new.files == 1 && old.files > 1 && new.bytes < old.bytes;
+    let whole = |backup: &GoodBackup| SavedSize {
+        bytes: backup.bytes,
+        files: backup.files.saturating_sub(1),
+    };
+    let parts = old
+        .sizes
+        .iter()
+        .filter_map(|(name, size)| Some((Some(name.as_str()), *size, *new.sizes.get(name)?)));
+    parts.chain([(None, whole(old), whole(new))])
+}
+
+fn has_shrunk(old: &GoodBackup, new: &GoodBackup) -> bool {
+    pairs(old, new).any(|(_, old, new)| is_lost(old, new))
+}
+
+fn is_lost(old: SavedSize, new: SavedSize) -> bool {
+    let is_halved = |old: u64, new: u64, lost_min: u64| new < old / 2 && old - new >= lost_min;
+    let is_emptied = new.files == 0 && old.files > 0 && new.bytes < old.bytes;
     is_emptied
         || is_halved(old.bytes, new.bytes, LOST_BYTES_MIN)
         || is_halved(old.files, new.files, LOST_FILES_MIN)
+}
+
+fn is_back(old: SavedSize, new: SavedSize) -> bool {
+    new.bytes >= old.bytes - old.bytes / 10 && new.files >= old.files - old.files / 10
 }
 
 /// A manager of 0.4.0 drops the newer fields, and must still see that the record has changed.

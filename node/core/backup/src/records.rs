@@ -6,8 +6,8 @@ use crate::wanted::Wanted;
 use crate::{history, retention};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    FILES_TAG, Failure, FailureKind, GoodBackup, JobError, JobReport, Source, SourceKind, StoredSnapshot,
-    Subject,
+    DUMP_ITEM, FILES_TAG, Failure, FailureKind, GoodBackup, JobError, JobReport, Source, SourceKind,
+    StoredSnapshot, Subject, UnsavedPath,
 };
 use shoal_raft_objects::BackupSource;
 use std::cmp::Reverse;
@@ -282,6 +282,31 @@ pub fn backup_of(snapshot: &StoredSnapshot) -> GoodBackup {
         files: snapshot.tags.iter().find_map(count).unwrap_or(0),
         added_bytes: snapshot.added_bytes,
         ..GoodBackup::default()
+    }
+}
+
+/// A node's report is stored only as far as it is about the subject's data.
+pub fn reported(subject: &Subject, snapshot: &StoredSnapshot, report: &JobReport) -> GoodBackup {
+    let names = contents(subject).map(String::as_str).chain([DUMP_ITEM]);
+    let unsaved = |path: &String| {
+        let message = &report.unsaved.iter().find(|one| one.path == *path)?.message;
+        Some(UnsavedPath {
+            path: path.clone(),
+            message: message
+                .chars()
+                .filter(|c| !c.is_control())
+                .take(MESSAGE_CHARS_MAX)
+                .collect(),
+        })
+    };
+    GoodBackup {
+        frozen_ms: report.frozen_ms,
+        counts: report.counts.clone(),
+        sizes: names
+            .filter_map(|name| Some((name.to_owned(), *report.sizes.get(name)?)))
+            .collect(),
+        unsaved: subject.folders.iter().filter_map(unsaved).collect(),
+        ..backup_of(snapshot)
     }
 }
 

@@ -95,7 +95,13 @@ impl Scope {
                 let all = labelled.iter().chain(&all);
                 all.filter(|(of, other)| of.node_id == set.node_id && exists(other))
             };
-            let is_saved = |item: &String| others().any(|(_, other)| saves(&other.subject, item));
+            // A database keeps backups of its own when a file manager mounts a folder above it.
+            let is_saved = |item: &String| {
+                others().any(|(of, other)| {
+                    saves(&other.subject, item)
+                        && (std::ptr::eq(*of, set) || contents(&other.subject).any(|own| own == item))
+                })
+            };
             let is_first = others().all(|(of, _)| !std::ptr::eq(*of, set));
             let subject = &mut wanted.subject;
             subject.folders.retain(|path| !is_saved(path));
@@ -204,6 +210,6 @@ fn name_omissions(set: &Set, mut wanted: Wanted, all: &[&Subject]) -> Wanted {
     let unmatched = unmatched.map(|path| {
         format!("WARNING: {BACKUP_EXCLUDE} has no effect on {path}: it is in no volume or host folder")
     });
-    wanted.notes = replaced.chain(unmatched).collect();
+    wanted.notes = replaced.chain(set.exclusions()).chain(unmatched).collect();
     wanted
 }

@@ -1,11 +1,14 @@
 //! The data sets of services.
 
-use crate::sets::{Mount, Owner, Set};
+use crate::sets::{Mount, Owner, Set, below, subpaths};
 use shoal_api_types::backup::{SourceKind, Subject};
 use shoal_api_types::event::STACK;
+use shoal_api_types::labels::{ServiceOptions, excluded_paths};
+use shoal_api_types::mount::MountType;
 use shoal_node_core_cluster::data::{self, DataPolicy, DataSet};
+use shoal_node_core_cluster::volumes::data_folder;
 use shoal_node_core_cluster::volumes::restore::Restore;
-use shoal_raft_objects::{Task, TaskState};
+use shoal_raft_objects::{ServiceSpec, Task, TaskState};
 use shoal_raft_store::State;
 
 /// Those that an existing service has.
@@ -59,6 +62,23 @@ pub fn set(state: &State, data: &DataSet) -> Set {
     set
 }
 
+/// The volumes and host folders that a global service writes and does not exclude. They have no records, and so no sets.
+pub fn global_data(spec: &ServiceSpec) -> Vec<String> {
+    if spec.mode.global.is_none() {
+        return Vec::new();
+    }
+    let options = ServiceOptions::of(&spec.labels);
+    let is_excluded = |path: &str| excluded_paths(&spec.labels).any(|top| below(path, top).is_some());
+    let mounts = spec.task_template.mounts();
+    let valued = mounts.filter(|mount| !mount.read_only && !is_excluded(&mount.target));
+    let names = valued.filter_map(|mount| match (&mount.kind, mount.source.as_str()) {
+        (MountType::Volume, "") => Some(format!("(anonymous at {})", mount.target)),
+        (MountType::Volume, name) => Some(name.to_owned()),
+        _ => data_folder(mount, &options).map(str::to_owned),
+    });
+    names.collect()
+}
+
 fn running<'a>(state: &'a State, data: &DataSet, policy: &DataPolicy) -> Option<&'a Task> {
     let service = state.service_named(&policy.service)?;
     let mut tasks = state.tasks_of_slot(&service.id, policy.slot).map(|task| &**task);
@@ -70,22 +90,10 @@ fn running<'a>(state: &'a State, data: &DataSet, policy: &DataPolicy) -> Option<
 fn owner(state: &State, data: &DataSet, policy: &DataPolicy) -> Owner {
     let name = &policy.service;
     let service = state.service_named(name);
-    let is_part = |path: &str| {
-        let mounts = service
-            .iter()
-            .flat_map(|service| service.spec.task_template.mounts());
-        let options = mounts.filter(|mount| mount.target == path);
-        options
-            .filter_map(|mount| mount.volume_options.as_ref())
-            .any(|options| !options.subpath.is_empty())
-    };
     let own = data.mounts.iter().filter(|mount| mount.service == *name);
     let mounts = own.map(|mount| Mount {
         item: mount.data.clone(),
-        path: match is_part(&mount.path) {
-            true => String::new(),
-            false => mount.path.clone(),
-        },
+        path: mount.path.clone(),
         writes: mount.writes,
     });
     let former = policy.removed.then_some(&data.stack);
@@ -98,5 +106,10 @@ fn owner(state: &State, data: &DataSet, policy: &DataPolicy) -> Owner {
         labels: policy.labels.clone(),
         container: running(state, data, policy).map(Task::name),
         mounts: mounts.collect(),
+        subpaths: subpaths(
+            service
+                .iter()
+                .flat_map(|service| service.spec.task_template.mounts()),
+        ),
     }
 }

@@ -3,7 +3,8 @@
 //! An *item* is a volume by its name, or a host folder or file by its path. A *location* is an item or a path below it.
 
 use shoal_api_types::backup::{SourceKind, Subject};
-use shoal_api_types::labels::{BACKUP, BACKUP_DUMP, excluded_paths, is_disposable};
+use shoal_api_types::labels::{BACKUP, BACKUP_DUMP, PROJECT_FILES, excluded_paths, is_disposable};
+use shoal_api_types::mount::{Mount as MountSpec, VolumeOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -39,12 +40,40 @@ pub struct Owner {
     /// Set while it runs.
     pub container: Option<String>,
     pub mounts: Vec<Mount>,
+    /// By the path in the container. Only exclusions need them.
+    pub subpaths: BTreeMap<String, Subpath>,
+}
+
+/// The part of a volume that a mount shows.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Subpath {
+    pub path: String,
+    /// It is a project's whole folder, and the rest of the volume only describes that.
+    pub is_all: bool,
+}
+
+pub fn subpaths<'a>(mounts: impl Iterator<Item = &'a MountSpec>) -> BTreeMap<String, Subpath> {
+    let of = |options: &VolumeOptions| {
+        let parts = Vec::from_iter(
+            options
+                .subpath
+                .split('/')
+                .filter(|part| !matches!(*part, "" | ".")),
+        );
+        (!parts.is_empty()).then(|| Subpath {
+            path: parts.join("/"),
+            is_all: parts.len() == 1 && options.labels.contains_key(PROJECT_FILES),
+        })
+    };
+    mounts
+        .filter_map(|mount| Some((mount.target.clone(), of(mount.volume_options.as_ref()?)?)))
+        .collect()
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mount {
     pub item: String,
-    /// In the container. Empty if only a part of the item is mounted.
+    /// In the container.
     pub path: String,
     pub writes: bool,
 }
@@ -72,12 +101,20 @@ impl Owner {
         excluded_paths(&self.labels).any(|top| below(path, top).is_some())
     }
 
-    /// The location of a path in its container, if that is inside a mount.
+    fn subpath(&self, mount: &Mount) -> Option<&Subpath> {
+        let mut all = self.subpaths.iter();
+        Some(all.find(|(path, _)| below(path, &mount.path) == Some(""))?.1)
+    }
+
+    /// The location of a path in its container, if that is a part of an item.
     fn locate(&self, path: &str) -> Option<String> {
         let all = self.mounts.iter();
-        let all = all.filter_map(|mount| Some((&mount.item, below(path, &mount.path)?)));
-        let (item, rest) = all.min_by_key(|(_, rest)| rest.len())?;
-        (!rest.is_empty()).then(|| format!("{item}/{rest}"))
+        let all = all.filter_map(|mount| Some((mount, below(path, &mount.path)?)));
+        let (mount, rest) = all.min_by_key(|(_, rest)| rest.len())?;
+        let subpath = self.subpath(mount).filter(|own| !(own.is_all && rest.is_empty()));
+        let rest = format!("{}/{rest}", subpath.map_or("", |own| &own.path));
+        let rest = rest.trim_matches('/');
+        (!rest.is_empty()).then(|| format!("{}/{rest}", mount.item))
     }
 }
 
@@ -135,19 +172,35 @@ impl Set {
             let users = || self.owners.iter().filter(|owner| writes(owner) == most);
             let excludes = |owner: &Owner| {
                 let mut mounts = owner.mounts.iter().filter(is_own);
-                most.is_some() && mounts.all(|mount| owner.excludes(&mount.path))
+                most.is_some()
+                    && mounts.all(|mount| {
+                        owner.excludes(&mount.path) && owner.subpath(mount).is_none_or(|own| own.is_all)
+                    })
             };
             if !self.owners.is_empty() && (users().all(Owner::is_disposable) || users().any(excludes)) {
                 all.insert(item.clone());
             }
             for owner in users() {
-                let inside = excluded_paths(&owner.labels).filter_map(|path| owner.locate(path));
+                let mounts = owner
+                    .mounts
+                    .iter()
+                    .map(|mount| mount.path.as_str())
+                    .filter(|path| owner.excludes(path));
+                let inside = excluded_paths(&owner.labels)
+                    .chain(mounts)
+                    .filter_map(|path| owner.locate(path));
                 all.extend(
                     inside.filter(|location| below(location, item).is_some_and(|rest| !rest.is_empty())),
                 );
             }
         }
         all
+    }
+
+    /// Notes that name what is left out on purpose.
+    pub(crate) fn exclusions(&self) -> impl Iterator<Item = String> {
+        let all = self.excluded().into_iter();
+        all.map(|location| format!("{} is excluded from backups", describe(&location)))
     }
 
     /// The excluded paths that match no data, as after a typo.

@@ -104,7 +104,7 @@ impl Backups {
                     source.retention_failure.as_ref().map(failed_retention),
                 ),
                 ("size", crate::history::shrunk(source)),
-                ("partial", partial(source)),
+                ("partial", unsaved(source).or_else(|| partial(source))),
             ];
             all.extend(
                 topics
@@ -112,6 +112,22 @@ impl Backups {
                     .filter_map(|(topic, found)| Some(of_object(&object, topic, found?))),
             );
         }
+        // After a recovery, containers are created only once their data is back.
+        let is_open = |status: &&SourceStatus| {
+            let source = &status.source;
+            source.awaits_restore
+                && !source.active
+                && source.subject.kind == SourceKind::Container
+                && status.paused != Some(PauseReason::Existing)
+        };
+        all.extend(statuses.iter().filter(is_open).filter_map(|status| {
+            let (source, mut found) = (&status.source, last_run(status, now.seconds)?);
+            found.hint += &format!(
+                ", or to delete its backups: shoal backup rm {}/{}",
+                source.target, source.name
+            );
+            Some(of_object(&object(source, state), "run", found))
+        }));
         for service in state.iter().flat_map(|state| state.services().iter()) {
             let label = |key: &str| service.spec.labels.get(key).map(String::as_str);
             all.extend(label(BACKUP).into_iter().flat_map(|target| {
@@ -250,6 +266,18 @@ fn failed_retention(failure: &Failure) -> Problem {
     let reason = format!("old backups could not be removed: {}", cause(failure.kind));
     let hint = "if the target refuses deletion: shoal backup target update --append-only TARGET";
     failed(BACKUP_RETENTION_FAILED.because(reason), failure, hint.into())
+}
+
+fn unsaved(source: &Source) -> Option<Problem> {
+    let path = &source.unsaved().next()?.path;
+    Some(Problem {
+        detail: Vec::from_iter(source.unsaved().map(|one| one.message.as_str())).join("; "),
+        hint: format!(
+            "remove the cause and run `shoal backup run {}`, or list the path in the container in the label shoal.backup.exclude",
+            source.name
+        ),
+        ..BACKUP_PARTIAL.because(format!("its backup could not copy the host path {path}"))
+    })
 }
 
 fn partial(Source { subject, .. }: &Source) -> Option<Problem> {

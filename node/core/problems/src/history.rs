@@ -8,15 +8,15 @@ use shoal_node_core_backup::history;
 
 pub(crate) fn shrunk(source: &Source) -> Option<Problem> {
     let Source { name, target, .. } = source;
-    let (before, last) = (source.shrunk.first()?, source.last.as_ref()?);
-    let [old, new] = [before.bytes, last.bytes].map(|bytes| binary_size(bytes as f64));
+    let history::Loss { what, before, bytes } = history::loss(source)?;
+    let [old, new] = bytes.map(|bytes| binary_size(bytes as f64));
     Some(Problem {
         hint: format!(
             "shoal data restore {name} --version {:.8}, or if this is intended: shoal backup approve {target}/{name}",
             before.snapshot
         ),
         ..BACKUP_SHRUNK.because(format!(
-            "{name} has lost most of its data or files ({old} before, {new} now); its earlier backups do not expire"
+            "{what} has lost most of its data or files ({old} before, {new} now); its earlier backups do not expire"
         ))
     })
 }

@@ -5,7 +5,6 @@ use crate::codes::DATA_UNPROTECTED;
 use shoal_api_types::backup::{SourceKind, Subject};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::is_disposable;
-use shoal_api_types::mount::MountType;
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem};
 use shoal_node_core_backup::{coverage, services};
 use shoal_raft_objects::ServiceSpec;
@@ -60,7 +59,7 @@ pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subj
                 format!(
                     "data of {list} cannot be backed up: it is in an anonymous or external volume, or in a global service"
                 ),
-                "keep it in a named local volume".into(),
+                "keep it in a named local volume or host folder, and not in a global service".into(),
             ),
         };
         Problem {
@@ -85,13 +84,11 @@ fn remedy(backups: &Backups) -> String {
 
 /// A global service has no data sets.
 fn of_global(spec: &ServiceSpec) -> Option<Subject> {
-    let mounts = spec.task_template.mounts();
-    let volumes = mounts.filter(|mount| mount.kind == MountType::Volume && !mount.read_only);
     (spec.mode.global.is_some() && !is_disposable(&spec.labels)).then(|| Subject {
         kind: SourceKind::Service,
         owner: spec.name.clone(),
         stack: spec.labels.get(STACK).cloned().unwrap_or_default(),
-        skipped: volumes.map(|mount| mount.target.clone()).collect(),
+        skipped: services::global_data(spec),
         ..Subject::default()
     })
 }

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
+const CAPTURE: &str = "could not capture";
+
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     #[error("{} {} does not exist on this node", kind_of(.0), .0)]
@@ -74,12 +76,17 @@ impl Error {
     }
 
     pub(crate) fn archive(volume: &str, error: archive::Error) -> Self {
-        let attempt = format!("could not capture {volume}");
+        let attempt = format!("{CAPTURE} {volume}");
         match error {
             archive::Error::Stream(source) => Self::io(attempt, source),
             archive::Error::Io { what, source } => Self::io(format!("{attempt}: {what}"), source),
             other => backend::Error::internal(other).context(attempt).into(),
         }
+    }
+
+    /// Whether [`Self::archive`] made it for this volume.
+    pub(crate) fn is_about(&self, volume: &str) -> bool {
+        matches!(self, Self::Other(error) if error.message.starts_with(&format!("{CAPTURE} {volume}: ")))
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {

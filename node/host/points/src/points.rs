@@ -6,6 +6,7 @@ use crate::error::{Error, Result};
 use crate::outbox::{Outbox, Pass};
 use crate::point::{Point, Request};
 use crate::scratch::Scratch;
+use crate::source::Source;
 use futures_util::StreamExt;
 use shoal_api_types::backup::snapshot_entry;
 use shoal_node_drivers_archive::{self as archive, Mirror};
@@ -75,6 +76,18 @@ impl Points {
             Ok((point, mirrors.collect::<Result<_>>()?))
         })
         .await
+    }
+
+    /// The one of `names` that has caused `error`: it is unreadable, or the largest of those that do not fit.
+    pub async fn culprit(&self, error: &Error, names: Vec<String>) -> Option<String> {
+        let &Error::NoSpace { free, .. } = error else {
+            return names.into_iter().find(|name| error.is_about(name));
+        };
+        let host = self.0.clone();
+        let measure = move |name: String| Some((Source::open(&host.table, &name).ok()?.bytes(), name));
+        let largest = thread(move || Ok(names.into_iter().filter_map(measure).max()));
+        let (bytes, name) = largest.await.ok()??;
+        (bytes > free).then_some(name)
     }
 
     pub async fn open(&self, request: Request) -> Result<Capture> {

@@ -77,6 +77,7 @@ impl VolumeTable {
             ..Origin::default()
         };
         let is_known = match self.origin(name).filter(|known| !known.stamp.is_empty()) {
+            Some(known) if has_returned(&known, &now) => false,
             // A copy from before a move to another disk has the same stamp.
             Some(known) if known.stamp == now.stamp => !is_unmounted(&known, &now, &real),
             Some(_) => came_with_data,
@@ -88,11 +89,12 @@ impl VolumeTable {
         is_known
     }
 
-    /// The same for a host path. Other files on the same disk were put there by a user, so they count as the data.
+    /// The same for a host path, or a volume that binds one. Other files on the same disk were put there by a user, so they count as the data.
     pub(super) fn recognize_folder(&self, path: &str, seen: &HostPath) -> bool {
         let is_substitute = self.origin(path).is_some_and(|known| {
             let is_same = (!known.stamp.is_empty()).then(|| known.stamp == seen.origin.stamp);
             (seen.empty && is_same == Some(false))
+                || (is_same != Some(true) && !known.mount.is_empty() && has_returned(&known, &seen.origin))
                 || (is_same != Some(true) && is_unmounted(&known, &seen.origin, &seen.real))
         });
         let is_known = seen.on_network || !is_substitute;
@@ -100,6 +102,11 @@ impl VolumeTable {
             self.accept_folder(path, seen);
         }
         is_known
+    }
+
+    /// Whether a host path shows other files than when it was last examined, as without its disk. Blocks.
+    pub fn is_substitute(&self, path: &str) -> bool {
+        matches!(host_paths::read(path), Ok(Some(seen)) if !self.recognize_folder(path, &seen))
     }
 
     /// Takes whatever has this name or host path now for the data. Blocks.
@@ -128,6 +135,16 @@ impl VolumeTable {
     }
 
     fn remember(&self, name: &str, origin: &Origin) {
+        let mut earlier = self
+            .origin(name)
+            .into_iter()
+            .flat_map(|old| [old.lost_mount, old.mount]);
+        let origin = &Origin {
+            lost_mount: earlier
+                .find(|mount| mount.len() > origin.mount.len())
+                .unwrap_or_default(),
+            ..origin.clone()
+        };
         self.set_trace(Trace::Missed, name, None);
         self.set_trace(Trace::Origin, name, serde_json::to_string(origin).ok().as_deref());
     }
@@ -170,6 +187,11 @@ fn file_name(name: &str) -> String {
 /// Whether the path `real` leads through the mount point of the known disk, and shows what that disk had covered.
 fn is_unmounted(known: &Origin, now: &Origin, real: &str) -> bool {
     now.mount.len() < known.mount.len() && Path::new(real).starts_with(&known.mount)
+}
+
+/// Whether a disk that the user has done without is back, and so covers all that was written since.
+fn has_returned(known: &Origin, now: &Origin) -> bool {
+    !known.lost_mount.is_empty() && known.lost_mount == now.mount
 }
 
 fn make_room(directory: &Path) -> io::Result<()> {

@@ -37,12 +37,20 @@ pub(super) async fn verify(request: &mut Request) -> Result<(), Stop> {
     set_body(request, &wanted)
 }
 
+/// The leader does not know the user. Its handler reads the first value of a parameter.
+fn hold_history(request: &mut Request) -> Result<(), Error> {
+    let uri = request.uri().clone();
+    let query = format!("holdHistory=1&{}", uri.query().unwrap_or_default());
+    set_target(request, uri.path(), Some(&query))
+}
+
 impl Judge<'_> {
     pub(super) async fn create(self, request: &mut Request, subject: Subject) -> Result<(), Stop> {
         match subject {
             Subject::Service => {
                 let mut spec = take_service(request).await?;
                 self.deploy(&mut spec, None).await?;
+                hold_history(request)?;
                 set_service(request, &spec)
             }
             Subject::Network => {
@@ -77,10 +85,7 @@ impl Judge<'_> {
             return Err(Error::conflict("rpc error: code = Unknown desc = update out of sequence").into());
         }
         if subject == Subject::Service {
-            // The leader does not know the user. Its handler reads the first value of a parameter.
-            let uri = request.uri().clone();
-            let query = format!("holdHistory=1&{}", uri.query().unwrap_or_default());
-            set_target(request, uri.path(), Some(&query))?;
+            hold_history(request)?;
         }
         match subject {
             Subject::Service if params.get("rollback") == "previous" => self.roll_back(typed(&stored)?).await,

@@ -105,6 +105,7 @@ impl Services for Fake {
         &self,
         spec: swarm::ServiceSpec,
         registry_auth: String,
+        _: bool,
     ) -> Result<swarm::ServiceCreateResponse> {
         // Says what arrived.
         Ok(swarm::ServiceCreateResponse {

@@ -56,6 +56,7 @@ impl Services for Control {
         &self,
         spec: api::ServiceSpec,
         registry_auth: String,
+        hold_history: bool,
     ) -> Result<api::ServiceCreateResponse> {
         let auth = Some(registry_auth).filter(|auth| !auth.is_empty());
         within_limits(&spec, None)?;
@@ -69,7 +70,9 @@ impl Services for Control {
         let kept = protection::apply(&self.manager.ledger.current().await?, None, &mut spec, false);
         notes.extend(kept.map_err(|why| invalid_argument(&why))?);
         // It continues the backups of a removed service of its name.
-        notes.extend(self.hold_history(&spec).await?);
+        if hold_history {
+            notes.extend(self.hold_history(&spec).await?);
+        }
         let decide = |state| self.creation(state, &id, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
         notes.extend(ingress::check::warning(&self.manager.ledger.state(), &id));

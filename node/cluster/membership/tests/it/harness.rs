@@ -182,7 +182,7 @@ pub fn spec(name: &str, replicas: u64) -> ServiceSpec {
 
 pub async fn create(node: &Node, spec: ServiceSpec) -> String {
     node.control()
-        .create_service(spec, String::new())
+        .create_service(spec, String::new(), false)
         .await
         .unwrap()
         .id

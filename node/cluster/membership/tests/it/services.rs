@@ -20,7 +20,7 @@ async fn a_service_lives_on_all_nodes() {
 
     let name = manager
         .control()
-        .create_service(spec("web", 1), String::new())
+        .create_service(spec("web", 1), String::new(), false)
         .await
         .unwrap_err();
     assert_eq!(name.class, Class::Conflict);
@@ -166,7 +166,7 @@ async fn bad_services_are_refused_in_words() {
         }
         let spec: ServiceSpec = serde_json::from_value(value).unwrap();
         node.control()
-            .create_service(spec, String::new())
+            .create_service(spec, String::new(), false)
             .await
             .unwrap_err()
     };

@@ -101,6 +101,8 @@ static BACKUP_SOURCE: Shape = Fields(&[
         "Last Shrunk",
         &Fields(&[
             ("Snapshot Time", &Text),
+            ("Sizes", &Map(&Fields(&[]))),
+            ("Unsaved", &Fields(&[("Path", &Text)])),
             ("Counts", &Map(&Fields(&[("CreatedAt", &Text)]))),
         ]),
     ),

@@ -179,3 +179,33 @@ fn a_catalogs_series_continues_only_on_the_same_data() {
         );
     }
 }
+
+#[test]
+fn a_small_volume_does_not_shrink_unnoticed_beside_a_large_one() {
+    let mut source = Source {
+        name: "app".into(),
+        ..Source::default()
+    };
+    let lost = Some("volume db of app");
+    for (parts, expected) in [
+        (&[("db", 9000), ("logs", 9000)][..], None),
+        (&[("db", 100), ("logs", 9000)], lost),
+        (&[("db", 5000), ("logs", 9000)], lost),
+        (&[("logs", 9000)], Some("app")),
+        (&[("db", 9000), ("logs", 6000)], None),
+    ] {
+        let size = |&(name, bytes): &(&str, u64)| (name.to_owned(), SavedSize { bytes, files: 1 });
+        let new = GoodBackup {
+            bytes: 1 << 30,
+            sizes: parts.iter().map(size).collect(),
+            ..GoodBackup::default()
+        };
+        compare_size(&mut source, &new);
+        source.last = Some(new);
+        assert_eq!(
+            loss(&source).map(|loss| loss.what).as_deref(),
+            expected,
+            "{parts:?}"
+        );
+    }
+}

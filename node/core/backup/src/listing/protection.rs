@@ -3,8 +3,7 @@
 use shoal_api_types::backup::{DataProtection, DataStatus, SourceStatus};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::is_disposable;
-use shoal_api_types::mount::MountType;
-use shoal_api_types::swarm::{ModeKind, StandbyStatus};
+use shoal_api_types::swarm::StandbyStatus;
 use shoal_raft_store::State;
 
 /// Also returns the reasons. `omitted` is the data that none of the backups saves.
@@ -64,30 +63,24 @@ fn standby_fault(status: &StandbyStatus) -> Option<String> {
 /// Their volumes have no records, and so no sets.
 pub(super) fn of_global_services(state: &State) -> impl Iterator<Item = DataStatus> {
     let specs = state.services().iter().map(|service| &service.spec);
-    specs
-        .filter(|spec| spec.mode.kind() == ModeKind::Global)
-        .filter_map(|spec| {
-            let mounts = spec.task_template.mounts();
-            let volumes = mounts.filter(|mount| {
-                mount.kind == MountType::Volume && !mount.read_only && !mount.source.is_empty()
-            });
-            let contents: Vec<String> = volumes.map(|mount| mount.source.clone()).collect();
-            let (protection, notes) = match is_disposable(&spec.labels) {
-                true => (DataProtection::Disposable, Vec::new()),
-                false => (
-                    DataProtection::Unprotected,
-                    vec!["no target backs up a global service: use `shoal volume backup`".to_owned()],
-                ),
-            };
-            (!contents.is_empty()).then(|| DataStatus {
-                name: spec.name.clone(),
-                stack: spec.labels.get(STACK).cloned().unwrap_or_default(),
-                is_service: true,
-                members: vec![spec.name.clone()],
-                contents,
-                protection,
-                notes,
-                ..DataStatus::default()
-            })
+    specs.filter_map(|spec| {
+        let contents = crate::services::global_data(spec);
+        let (protection, notes) = match is_disposable(&spec.labels) {
+            true => (DataProtection::Disposable, Vec::new()),
+            false => (
+                DataProtection::Unprotected,
+                vec!["no target backs up a global service: make it a replicated one".to_owned()],
+            ),
+        };
+        (!contents.is_empty()).then(|| DataStatus {
+            name: spec.name.clone(),
+            stack: spec.labels.get(STACK).cloned().unwrap_or_default(),
+            is_service: true,
+            members: vec![spec.name.clone()],
+            contents,
+            protection,
+            notes,
+            ..DataStatus::default()
         })
+    })
 }

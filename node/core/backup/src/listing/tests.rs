@@ -1,6 +1,6 @@
 use super::*;
 use crate::sets::Owner;
-use shoal_api_types::backup::{Failure, GoodBackup};
+use shoal_api_types::backup::{Failure, GoodBackup, SavedSize, UnsavedPath};
 
 fn container(name: &str, volume: &str) -> Set {
     Set {
@@ -85,6 +85,16 @@ fn only_a_whole_and_current_backup_protects() {
         ..Facts::default()
     };
     facts.containers[0].folders.push("/srv/files".into());
+    assert_eq!(listed(&facts, ""), ["db partial: live s1"]);
+    facts.sources[0].source.subject = facts.containers[0].valued();
+    let last = facts.sources[0].source.last.as_mut().unwrap();
+    last.sizes.insert("data".into(), SavedSize::default());
+    assert_eq!(listed(&facts, ""), ["db pending: live s1"]);
+    let last = facts.sources[0].source.last.as_mut().unwrap();
+    last.unsaved.push(UnsavedPath {
+        path: "/srv/files".into(),
+        message: "hush".into(),
+    });
     assert_eq!(listed(&facts, ""), ["db partial: live s1"]);
     facts.sources[0].source.failure = Some(Failure {
         message: "hush".into(),

@@ -92,6 +92,10 @@ fn a_default_target_gets_the_rest_once() {
             "db a /srv; stateless /dev; cache shoal.data=disposable b",
             "d/db a /srv",
         ),
+        (
+            "browser /srv; db /srv/db; sync /srv",
+            "d/browser /srv; d/db /srv/db",
+        ),
         ("db B=t a; visitor a", "t/db a"),
         ("db c.project=p a /srv; web c.project=p b /srv", "d/db a b /srv"),
         (
@@ -105,7 +109,7 @@ fn a_default_target_gets_the_rest_once() {
         ),
         (
             "db B=t B.exclude=/srv/b /srv; other /srv/a /srv/b",
-            "t/db /srv -/srv/b; d/other /srv/b",
+            "t/db /srv -/srv/b; d/other /srv/a /srv/b",
         ),
         ("task com.docker.swarm.task.id=1 a; visitor a; sync /mnt/d", ""),
     ] {
@@ -164,4 +168,23 @@ fn a_stack_is_one_run_with_one_job_on_each_node() {
     due[0][1].subject.node_id = "m".into();
     assert_eq!(sizes(&runs::batches(due.remove(0))), [2, 1]);
     assert_eq!(runs::name(now), "19700101-000140.005");
+}
+
+#[test]
+fn an_exclusion_follows_the_subpath_of_its_mount() {
+    for (path, is_all, expected) in [
+        ("/a/tmp", false, "a/part/tmp"),
+        ("/a", false, "a/part"),
+        ("/", false, "a/part"),
+        ("/a/tmp", true, "a/part/tmp"),
+        ("/a", true, "a"),
+    ] {
+        let mut set = sets("n", &[&format!("db {BACKUP_EXCLUDE}={path} a")]).remove(0);
+        let subpath = crate::sets::Subpath {
+            path: "part".into(),
+            is_all,
+        };
+        set.owners[0].subpaths.insert("/a/".into(), subpath);
+        assert_eq!(Vec::from_iter(set.excluded()), [expected]);
+    }
 }

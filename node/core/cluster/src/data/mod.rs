@@ -2,12 +2,15 @@
 //!
 //! `docs/internals/data.md` has the design. `volumes` decides which copy of a volume is the current one.
 
+pub mod groups;
+mod exclusions;
 mod inherited;
 mod members;
 mod missing;
 pub mod protection;
 pub(crate) mod reverted;
 mod sets;
+mod site;
 #[cfg(test)]
 mod tests;
 
@@ -15,5 +18,6 @@ pub use inherited::end_inherited;
 pub(crate) use members::{current, has_left, last_node, record};
 pub use missing::{Missing, missing};
 pub(crate) use missing::{advice_for_anonymous, is_required, is_required_by_other};
-pub(crate) use sets::sets_among;
-pub use sets::{DataMount, DataPolicy, DataSet, sets, sets_of, take_group};
+pub use sets::{DataMount, DataPolicy, DataSet, sets, sets_of};
+pub(crate) use sets::{home, sets_among};
+pub(crate) use site::{Member, Site, has_data, next_task, node_or_removed, wanted_task};

@@ -3,7 +3,7 @@
 //! A stored spec always has the policy in effect: the labels that a change lacks are added before it is written, and `off` is
 //! removed. So nodes and earlier releases need no second source.
 
-use super::members;
+use super::{exclusions, members};
 use crate::validate;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{
@@ -87,15 +87,13 @@ pub fn apply(
         .iter()
         .filter(|(key, _)| before.contains_key(*key) && !spec.labels.contains_key(*key));
     let default = state.backup_targets().iter().find(|target| target.default);
-    let is_given_up = is_disposable(&spec.labels)
-        && !spec.labels.contains_key(BACKUP)
-        && old.is_some_and(|old| !is_disposable(&old.labels));
-    let given_up = default.filter(|_| is_given_up).map(|target| {
-        format!(
-            "its backups to the default target {} end, because its data is disposable",
-            target.name
-        )
-    });
+    let former = members::former(state, spec).map(|member| &member.policy);
+    let given_up = old
+        .map(|old| &old.labels)
+        .or(former)
+        .map_or_else(Vec::new, |labels| {
+            exclusions::warnings(labels, &spec.labels, default.map(|target| target.name.as_str()))
+        });
     let default = default.filter(|_| !is_disposable(&spec.labels));
     let ended = ended.filter(|(key, _)| *key != BACKUP || default.is_none());
     let ended =
@@ -194,7 +192,11 @@ pub fn roll_back(current: &ServiceSpec, previous: &mut ServiceSpec) -> Option<St
         previous.update_config.clone_from(&current.update_config);
         previous.rollback_config.clone_from(&current.rollback_config);
     }
+    let excluded = exclusions::roll_back(&current.labels, &mut previous.labels);
     warning(previous, kept)
+        .into_iter()
+        .chain(excluded)
+        .reduce(|a, b| format!("{a}; {b}"))
 }
 
 /// Gives the spec that a stack's rollback returns to the labels that tie `current` to its data. The group stays if it is the

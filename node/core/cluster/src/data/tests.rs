@@ -77,3 +77,28 @@ fn a_rollback_restores_nothing_that_contradicts_the_policy() {
     assert!(protection::roll_back(&spec(AUTO), &mut previous).is_some());
     assert_eq!(previous, spec(AUTO));
 }
+
+#[test]
+fn data_is_left_out_only_with_a_warning_and_not_by_a_rollback() {
+    for (old, new, default, phrase) in [
+        ("backup=a", "backup=a backup.exclude=/db", None, "of /db end"),
+        (
+            "backup.exclude=/a",
+            "backup.exclude=/a/b,/c",
+            Some("d"),
+            "of /c end",
+        ),
+        ("", "backup.exclude=/db", None, ""),
+        ("", "data=disposable", Some("d"), "target d end"),
+        ("backup=a", "backup=a data=disposable", None, "continue"),
+    ] {
+        let (old, mut new) = (spec(old), spec(new));
+        let said = super::exclusions::warnings(&old.labels, &new.labels, default).concat();
+        assert!(
+            said.contains(phrase) && said.is_empty() == phrase.is_empty(),
+            "{said}"
+        );
+        assert!(protection::roll_back(&old, &mut new).is_some());
+        assert_eq!(new, old);
+    }
+}

@@ -31,7 +31,7 @@ pub(crate) use placement::{
 };
 pub use plan::{note_silent_nodes, plan, warnings};
 pub(crate) use shoal_api_types::labels::Affinity;
-pub use shoal_node_core_host::data::is_system_path;
+pub use shoal_node_core_host::data::{data_folder, is_system_path};
 pub(crate) use writers::{conflict, is_exclusive, obstacle};
 
 use shoal_api_types::event::STACK;

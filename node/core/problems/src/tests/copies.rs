@@ -76,6 +76,11 @@ fn a_sources_record_decides_its_problem() {
             false,
             "warning backup-not-restored",
         ),
+        (
+            json!({"AwaitsRestore": true, "Active": false, "Subject": {"Kind": "container"}}),
+            false,
+            "warning backup-not-restored",
+        ),
     ] {
         let good = json!({
             "Active": true, "Last": {"Time": "1970-01-03T03:00:00Z"},

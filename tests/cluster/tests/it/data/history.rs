@@ -25,14 +25,19 @@ fn only_an_admin_shortens_or_deletes_the_history() {
     let deployer = manager.add_user("ci", &words("--role deployer --stack shop"));
     // Through the worker, so that the leader does not know the user.
     let deploy = |args: &[&str]| run(&mut deployer.shoal_command(worker, args));
-    let create = |keep: u32| {
+    let line = |keep: u32| {
         let stack = "com.docker.stack.namespace=shop";
-        deploy(&words(&format!(
+        format!(
             "{SERVICE} --name shop_db -l {stack} --container-label {stack} --mount src=shop_data,dst=/data,volume-label={stack} \
-             {ON_REQUEST} -l shoal.backup.keep={keep} {IMAGE} sleep 1000"
-        )))
+             --network shop_net {ON_REQUEST} -l shoal.backup.keep={keep} {IMAGE} sleep 1000"
+        )
     };
+    let create = |keep: u32| deploy(&words(&line(keep)));
     add_target(manager, c.world.dir());
+    ok(
+        manager,
+        "network create -d overlay --label com.docker.stack.namespace=shop shop_net",
+    );
     check_output("create", create(3), 0, &[]);
     c.await_running(0, "shop_db", 1, LIMIT);
     shoal(manager, "backup run shop_db", 0, &[]);
@@ -49,7 +54,7 @@ fn only_an_admin_shortens_or_deletes_the_history() {
     assert_eq!(shoal(manager, "backup approve shop_db", 0, &[]), "shop_db.1");
 
     // An admin's own change needs no approval.
-    for keep in ["last=5", "last=2"] {
+    for keep in ["last=5", "last=4"] {
         ok(
             manager,
             &format!("service update -d --label-add shoal.backup.keep={keep} shop_db"),
@@ -59,6 +64,12 @@ fn only_an_admin_shortens_or_deletes_the_history() {
             []
         );
     }
+    ok(manager, "service rm shop_db");
+    ok(manager, &line(2));
+    assert_eq!(
+        await_source(manager, "shop_db.1", |source| source.subject.keep == "last=2").held,
+        []
+    );
     check_output("rm", deploy(&words("service rm shop_db")), 0, &[]);
     check_output("create", create(1), 0, &["last=2"]);
 
@@ -83,15 +94,17 @@ fn an_emptied_volume_and_a_removed_target_end_no_series() {
     add_target(&host, world.dir());
     ok(
         &host,
-        &format!("run -d --name db -v data:/data {ON_REQUEST} -l shoal.backup.keep=1 {IMAGE} sleep 1000"),
+        &format!(
+            "run -d --name db -v data:/data -v big:/big {ON_REQUEST} -l shoal.backup.keep=1 {IMAGE} sleep 1000"
+        ),
     );
-    sh(&host, "exec db", "echo orders >/data/file");
+    sh(&host, "exec db", "echo orders >/data/file; seq 9999 >/big/file");
     shoal(&host, "backup run db", 0, &[]);
     let good = snapshots(&host, "db").remove(0);
     ok(&host, "exec db rm /data/file");
     let emptied = run(&mut host.shoal_command(&words("backup run db")));
     assert_eq!(snapshots(&host, "db")[0], good);
-    check_output("run", emptied, 0, &["WARNING", &good[..8]]);
+    check_output("run", emptied, 0, &["WARNING: volume data of db", &good[..8]]);
 
     std::fs::write(world.dir().join("key"), "another key").unwrap();
     shoal(

@@ -2,7 +2,9 @@
 
 use super::{DEPLOY, LIMIT, Project, shoal};
 use crate::across_nodes::{has, ok, sh, words};
+use crate::problems::await_problem;
 use crate::scheduled_backups::{add_target, await_source, single_host};
+use shoal_tests_cluster::IMAGE;
 use shoal_tests_harness::{Host, Tool, World, eventually, require, run, run_ok};
 use std::fs;
 use std::process::Command;
@@ -30,11 +32,11 @@ x-clock: &clock
   stop_signal: SIGKILL
   deploy: {update_config: {monitor: 300ms}}
 services:
-  a: {<<: *clock, volumes: ["a:/data"]}
-  b: {<<: *clock, volumes: ["b:/data", "tmp:/tmp"], x-shoal: {backup: {exclude: [/tmp]}}}
+  a: {<<: *clock, volumes: ["one:/data"]}
+  b: {<<: *clock, volumes: ["two:/data", "tmp:/tmp"], x-shoal: {backup: {exclude: [/tmp]}}}
   c: {<<: *clock, volumes: ["FOLDER:/data"]}
   cache: {<<: *clock, volumes: ["cache:/data"], x-shoal: {data: disposable}}
-volumes: {a: , b: , tmp: , cache: }
+volumes: {one: , two: , tmp: , cache: }
 "#;
 
 /// `path` is `TARGET/REPOSITORY`.
@@ -207,7 +209,25 @@ fn a_default_target_saves_a_stack_in_one_run_from_one_point() {
     assert!(!shoal(&host, "backup ls", 0, &[]).contains("app_cache"));
     assert_eq!(ok(&host, "ps -q"), tasks);
 
+    let mount = format!("type=bind,src={},dst=/data", project.dir.display());
+    ok(
+        &host,
+        &format!(
+            "service create -d --no-resolve-image --name agent --mode global --mount {mount} {IMAGE} sleep 999"
+        ),
+    );
+    shoal(&host, "data ls", 0, &["agent", "global service"]);
+    eventually("the global service is named", LIMIT, || {
+        advice(&host).contains("data of agent cannot").then_some(())
+    });
+
     let update = "service update -d app_a --label-add";
+    shoal(
+        &host,
+        &format!("{update} shoal.backup.exclude=/data/log"),
+        0,
+        &["of /data/log end"],
+    );
     shoal(
         &host,
         &format!("{update} shoal.backup=off"),
@@ -221,4 +241,95 @@ fn a_default_target_saves_a_stack_in_one_run_from_one_point() {
         &["default target store end"],
     );
     await_source(&host, "app_a.1", |source| !source.active);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_bind_that_cannot_be_copied_is_named_and_the_rest_is_saved() {
+    let mut world = World::new();
+    let host = single_host(&mut world);
+    add_target(&host, world.dir());
+    shoal(
+        &host,
+        "backup target update --default --schedule off store",
+        0,
+        &[],
+    );
+    let (root, top) = (ok(&host, "info -f {{.DockerRootDir}}"), world.dir().display());
+    let mounts = format!("-v data:/data -v {root}:/host -v {top}/gone:/gone -v {top}/deep:/deep");
+    ok(&host, &format!("run -d --name db {mounts} {IMAGE} sleep 999"));
+    sh(&host, "exec db", "echo orders >/data/f");
+    fs::remove_dir(world.dir().join("gone")).unwrap();
+    // Too deep to be read.
+    run_ok(
+        Command::new("mkdir")
+            .arg("-p")
+            .arg(format!("{top}/deep{}", "/d".repeat(600))),
+    );
+    let phrases = [
+        "data root",
+        "gone does not exist",
+        "deep cannot be copied",
+        "except for",
+    ];
+    shoal(&host, "backup run db", 0, &phrases);
+    run_ok(Command::new("rm").arg("-r").arg(format!("{top}/deep/d")));
+    assert_eq!(saved(&world, "store/containers/db"), "f:orders");
+    for list in ["data ls", "backup ls"] {
+        shoal(
+            &host,
+            list,
+            0,
+            &["partial", &format!("not backed up: host path {top}/gone")],
+        );
+    }
+    await_problem(&host, "db=backup-partial", true);
+
+    ok(&host, "rm -f db");
+    ok(
+        &host,
+        &format!("run -d --name db {mounts} -l shoal.backup.exclude=/host {IMAGE} sleep 999"),
+    );
+    shoal(&host, "backup run db", 0, &["is excluded"]);
+    assert_eq!(
+        shoal(&host, "data ls --format {{.Protection}}", 0, &[]),
+        "protected"
+    );
+    await_problem(&host, "db=backup-partial", false);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_subpath_or_an_unmounted_disk_puts_no_other_files_into_a_backup() {
+    // The daemon inherits this thread's mount namespace.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).expect("a mount namespace of its own");
+    run_ok(Command::new("mount").args(["--make-rslave", "/"]));
+    let mut world = World::new();
+    let srv = world.dir().join("srv");
+    fs::create_dir(&srv).unwrap();
+    fs::write(srv.join("f"), "covered").unwrap();
+    let disk = super::substitutes::mount(&srv);
+    fs::write(srv.join("f"), "orders").unwrap();
+    let mut host = single_host(&mut world);
+    add_target(&host, world.dir());
+    sh(
+        &host,
+        &format!("run --rm -v data:/d {IMAGE}"),
+        "mkdir /d/own; echo other >/d/tmp; echo own >/d/own/tmp",
+    );
+    let labels = "-l shoal.backup=store -l shoal.backup.schedule=off -l shoal.backup.exclude=/d/tmp";
+    let mounts = format!(
+        "--mount src=data,dst=/d,volume-subpath=own -v {}:/srv",
+        srv.display()
+    );
+    ok(&host, &format!("run --name db {labels} {mounts} {IMAGE} true"));
+    shoal(&host, "backup run db", 0, &[]);
+    assert_eq!(saved(&world, "store/containers/db"), "f:orders\ntmp:other");
+
+    host.crash();
+    drop(disk);
+    host.start();
+    shoal(&host, "backup run db", 1, &["its disk is mounted", "--reset"]);
+    shoal(&host, "backup run --reset db", 0, &[]);
+    shoal(&host, "backup run db", 0, &[]);
 }

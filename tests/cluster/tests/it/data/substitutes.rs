@@ -6,7 +6,7 @@ use crate::conditions::Mounted;
 use crate::problems::await_problem;
 use crate::scheduled_backups::add_target;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Guests, Registry, Tool, eventually, run_ok};
+use shoal_tests_harness::{Guests, Host, Registry, Tool, eventually, run_ok};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -38,7 +38,17 @@ fn await_starts(folder: &Path, count: usize) {
     eventually(&what, LIMIT, || (starts(folder) == count).then_some(()));
 }
 
-fn mount(point: &Path) -> Mounted {
+fn create_bound(host: &Host, volume: &str, device: &Path) {
+    ok(
+        host,
+        &format!(
+            "volume create -o type=none -o o=bind -o device={} {volume}",
+            device.display()
+        ),
+    );
+}
+
+pub(super) fn mount(point: &Path) -> Mounted {
     let disk = point.with_extension("disk");
     fs::create_dir_all(&disk).unwrap();
     run_ok(Command::new("mount").arg("--bind").arg(disk).arg(point));
@@ -54,17 +64,20 @@ fn no_task_starts_on_what_an_unmounted_disk_has_covered() {
     let mut c = Cluster::form(1, 0);
     let host = &mut c.hosts[0];
     let (srv, volumes) = (host.dir().join("srv"), host.data_root().join("volumes"));
-    let [files, device, single, gone] = ["files", "device", "single", "gone"].map(|name| srv.join(name));
+    let [files, device, single, gone, made] =
+        ["files", "device", "single", "gone", "made"].map(|name| srv.join(name));
     let (data, reset) = (volumes.join("app_data/_data"), host.dir().join("reset"));
-    for folder in [&files, &device, &single] {
+    for folder in [&files, &device, &single, &made] {
         fs::create_dir_all(folder.join("stale")).unwrap();
     }
     let disks = [mount(&srv), mount(&volumes)];
     fs::create_dir(&device).unwrap();
     fs::create_dir(&single).unwrap();
+    fs::create_dir(&made).unwrap();
+    create_bound(host, "made", &made);
     let bind = |path: &Path| format!("{}:/d", path.display());
     let declared = format!(
-        "data: , bound: {{driver_opts: {{type: none, o: bind, device: '{}'}}}}",
+        "data: , made: {{external: true}}, bound: {{driver_opts: {{type: none, o: bind, device: '{}'}}}}",
         device.display()
     );
     let app = file(
@@ -72,6 +85,7 @@ fn no_task_starts_on_what_an_unmounted_disk_has_covered() {
         &[
             ("db", "data:/d"),
             ("device", "bound:/d"),
+            ("made", "made:/d"),
             ("files", &bind(&files)),
         ],
     );
@@ -88,7 +102,7 @@ fn no_task_starts_on_what_an_unmounted_disk_has_covered() {
         &file("", &[("gone", &bind(&gone)), ("reset", &bind(&reset))]),
     );
     old.expect(DEPLOY, 0, &[]);
-    for folder in [&data, &files, &device, &single, &gone, &reset] {
+    for folder in [&data, &files, &device, &single, &gone, &made, &reset] {
         await_starts(folder, 1);
     }
     old.expect("rm old", 0, &[]);
@@ -101,16 +115,25 @@ fn no_task_starts_on_what_an_unmounted_disk_has_covered() {
     host.start();
     ok(host, &format!("run --rm -v app_data:/d {IMAGE} true"));
     shoal(host, "service scale -d app_db=1", 0, &[]);
-    Project { host, dir }.expect(&format!("{DEPLOY} --detach"), 0, &[]);
-    // A folder that a user has deleted after `stack rm` is not missing.
-    await_starts(&reset, 1);
-    for service in ["app_db", "app_files", "app_device", "single", "old_gone"] {
+    let release = format!("volume release {}/{}", name(host), reset.display());
+    Project { host, dir }.expect(&format!("{DEPLOY} --detach"), 0, &[&release]);
+    for service in [
+        "app_db",
+        "app_files",
+        "app_device",
+        "app_made",
+        "single",
+        "old_gone",
+        "old_reset",
+    ] {
         await_problem(host, &format!("{service}=data-missing"), true);
     }
     assert_eq!(
-        [&data, &files, &device, &single, &gone].map(|folder| starts(folder)),
-        [0; 5]
+        [&data, &files, &device, &single, &gone, &made, &reset].map(|folder| starts(folder)),
+        [0; 7]
     );
+    shoal(host, &release, 0, &[]);
+    await_starts(&reset, 1);
     assert_eq!(
         shoal(host, "volume where --format {{.State}} app_data", 0, &[]),
         "missing"
@@ -126,9 +149,19 @@ fn no_task_starts_on_what_an_unmounted_disk_has_covered() {
     host.crash();
     let _disks = [mount(&srv), mount(&volumes)];
     host.start();
-    for folder in [&data, &device, &single, &gone] {
+    for folder in [&data, &device, &single, &gone, &made] {
         await_starts(folder, 2);
     }
+    // The disk now covers the files that were accepted in its absence.
+    await_problem(host, "app_files=data-missing", true);
+    assert_eq!(starts(&files), 1);
+    shoal(
+        host,
+        &format!("volume use {}/{}", name(host), files.display()),
+        0,
+        &[],
+    );
+    await_starts(&files, 2);
 }
 
 #[test]
@@ -156,6 +189,16 @@ fn links_renames_and_new_images_are_refused_before_a_write() {
         link.display()
     );
     has(&refusal(second), "service app_files writes to");
+    create_bound(host, "made", &srv);
+    let second = format!("service create -d --no-resolve-image --mount src=made,dst=/d {IMAGE}");
+    has(&refusal(second), "service app_files writes to");
+    ok(host, "tag pg:17 pg:kept");
+    host.docker_ok(&["commit", "--change", "VOLUME /f", "base", "pg:17"]);
+    has(
+        &refusal("service update -d --force app_db".into()),
+        "moved its VOLUME from /d to /f",
+    );
+    ok(host, "tag pg:kept pg:17");
     for flag in ["--no-resolve-image", "--quiet"] {
         has(
             &refusal(format!("service update -d {flag} --image {newer} app_db")),
