@@ -6,6 +6,7 @@ use crate::host::{Host, all};
 use anyhow::Result;
 use shoal_node_core_provision::up::addresses::{self, Probes};
 use shoal_node_core_provision::up::{CONTROL_PORT, Server, Survey};
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 /// A link to the connection's shell in /proc, so that the listener ends with the connection.
@@ -65,19 +66,21 @@ pub(super) async fn check(
         udp: udp_ports.into(),
         lifeline: LIFELINE.into(),
     })?;
+    // Probes leave from the address that the routes prefer, which may be a floating IP.
+    let public = survey
+        .servers
+        .iter()
+        .flat_map(|server| &server.facts.addresses)
+        .map(|address| address.net.addr());
+    let sources = Vec::from_iter(BTreeSet::from_iter(
+        public.filter(|ip| !ip.is_private()).chain(candidates.concat()),
+    ));
     all(hosts, async |index, host| {
         if let Some(program) = listener(index) {
             host.report("checking its ports");
             host.run(LISTEN, &[LIFELINE, program, &listen]).await?;
         }
-        firewall::admit_probes(
-            host,
-            survey,
-            &survey.servers[index],
-            &candidates.concat(),
-            LIFELINE,
-        )
-        .await
+        firewall::admit_probes(host, survey, &survey.servers[index], &sources, LIFELINE).await
     })
     .await?;
 

@@ -73,7 +73,11 @@ impl Walk<'_> {
             .filter(|(name, _)| ours(name))
             .collect();
         // Before what is bound to it. VXLAN interfaces go with a tunnel that goes.
-        let by = self.tunnel(plan.tunnel.as_ref(), there.remove(&tunnel).as_ref());
+        let by = self.tunnel(
+            plan.tunnel.as_ref(),
+            plan.segments.values().next().map(|segment| segment.local),
+            there.remove(&tunnel).as_ref(),
+        );
         let planned: BTreeSet<&String> = plan
             .segments
             .values()

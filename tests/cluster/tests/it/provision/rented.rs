@@ -309,3 +309,22 @@ fn managers_behind_nat_regain_their_quorum_at_new_addresses() {
     servers.shoal("swarm up host1 host2 host3");
     await_managers(3, "203.0.113.13");
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_floating_ip_as_the_outgoing_address_cuts_no_node_off() {
+    let servers = rent(Provider::Hetzner, 2);
+    separate(&servers);
+    servers.shoal("swarm up host1 host2");
+    assert!(is_encrypted(&servers));
+    servers.on(1, "iptables -A INPUT -s 203.0.113.77 -j DROP");
+    servers.on(
+        2,
+        "ip address add 203.0.113.77/32 dev eth0; ip route replace default via 172.31.1.1 src 203.0.113.77
+        systemctl restart shoald",
+    );
+    eventually("the nodes reach each other", TIMEOUT, || {
+        let report = servers.on(1, "shoal network doctor 2>&1 && echo passed || true");
+        (report.ends_with("passed") && !report.contains("WARNING")).then_some(())
+    });
+}

@@ -9,19 +9,21 @@ mod kernel;
 mod translate;
 mod user;
 
+use std::net::{Ipv4Addr, SocketAddrV4};
+
 use boringtun::x25519::{PublicKey, StaticSecret};
 use shoal_node_core_network::overlay::{Key, Tunnel, tunnel_name};
 use shoal_node_os::netns::is_detached;
 
 use super::Walk;
-use super::links::Shown;
+use super::links::{Shown, is_here};
 use crate::error::{Error, Result};
 use crate::links::{UP, link_head};
 use crate::netlink::Request;
 use crate::tun;
 
 /// The IPv4 dummy address of RFC 7600.
-pub(super) const DUMMY: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 0, 8);
+pub(super) const DUMMY: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
 
 /// This daemon's end of it.
@@ -79,7 +81,7 @@ impl Path {
         }
     }
 
-    pub fn set_node_address(&self, address: Option<std::net::Ipv4Addr>) {
+    pub fn set_node_address(&self, address: Option<Ipv4Addr>) {
         if let Kind::User(Some(running)) = &self.kind {
             running.translate_to(address.filter(|_| is_detached()));
         }
@@ -108,7 +110,12 @@ fn fresh() -> Result<StaticSecret> {
 
 impl Walk<'_> {
     /// Makes the planned tunnel, or takes away what is not planned. Answers its number.
-    pub(super) fn tunnel(&mut self, wanted: Option<&Tunnel>, shown: Option<&Shown>) -> Option<u32> {
+    pub(super) fn tunnel(
+        &mut self,
+        wanted: Option<&Tunnel>,
+        own: Option<Ipv4Addr>,
+        shown: Option<&Shown>,
+    ) -> Option<u32> {
         let Some(wanted) = wanted else {
             self.no_tunnel(shown);
             return None;
@@ -129,7 +136,7 @@ impl Walk<'_> {
                 }
                 None => self.create_wireguard(wanted)?,
             },
-            Kind::User(_) => self.run_user(wanted, shown)?,
+            Kind::User(_) => self.run_user(wanted, own, shown)?,
         };
         let right = shown.is_some_and(|s| s.index == index && s.up && s.mtu == wanted.mtu);
         if !right {
@@ -165,13 +172,17 @@ impl Walk<'_> {
     }
 
     /// The thread runs and has the interface that is there.
-    fn run_user(&mut self, wanted: &Tunnel, shown: Option<&Shown>) -> Option<u32> {
+    fn run_user(&mut self, wanted: &Tunnel, own: Option<Ipv4Addr>, shown: Option<&Shown>) -> Option<u32> {
+        // The routes may prefer a floating IP, which the peers' firewalls do not admit. The kernel's WireGuard replies from
+        // the address at which it was reached.
+        let source = own.filter(|own| !is_detached() && is_here(*own));
+        let local = SocketAddrV4::new(source.unwrap_or(Ipv4Addr::UNSPECIFIED), wanted.port);
         let Kind::User(running) = &mut self.path.kind else {
             return None;
         };
         let index = shown.map(|shown| shown.index);
         if let Some(index) = index
-            && running.as_ref().is_some_and(|r| r.serves(index, wanted.port))
+            && running.as_ref().is_some_and(|r| r.serves(index, local))
         {
             return Some(index);
         }
@@ -185,7 +196,7 @@ impl Walk<'_> {
             self.remove_link(&wanted.link);
         }
         let secret = self.path.secret.clone();
-        let started = user::Running::start(&wanted.link, secret, wanted.port);
+        let started = user::Running::start(&wanted.link, secret, local);
         let started = started.and_then(|started| {
             self.index(&wanted.link)
                 .map(|index| started.with_index(index))

@@ -41,7 +41,7 @@ const HANDSHAKES_MAX: u64 = 100;
 /// The thread, while it is wanted: it ends with this.
 pub(super) struct Running {
     index: u32,
-    port: u16,
+    local: SocketAddrV4,
     peers: Arc<Mutex<Peers>>,
     stop: Arc<OwnedFd>,
     thread: Option<JoinHandle<()>>,
@@ -71,10 +71,10 @@ struct Peer {
 }
 
 impl Running {
-    pub fn start(link: &str, secret: StaticSecret, port: u16) -> Result<Running> {
+    pub fn start(link: &str, secret: StaticSecret, local: SocketAddrV4) -> Result<Running> {
+        let port = local.port();
         let what = |what: &str| format!("{what} of the encrypted tunnel on port {port}");
-        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))
-            .map_err(|e| Error::io(what("open the socket"), e))?;
+        let socket = UdpSocket::bind(local).map_err(|e| Error::io(what("open the socket"), e))?;
         socket
             .set_nonblocking(true)
             .map_err(|e| Error::io(what("set up the socket"), e))?;
@@ -108,7 +108,7 @@ impl Running {
             .map_err(|e| Error::io(what("start the thread"), e))?;
         Ok(Running {
             index: 0,
-            port,
+            local,
             peers,
             stop,
             thread: Some(thread),
@@ -129,9 +129,9 @@ impl Running {
     }
 
     /// It is at work, and for that interface.
-    pub fn serves(&self, index: u32, port: u16) -> bool {
+    pub fn serves(&self, index: u32, local: SocketAddrV4) -> bool {
         let alive = self.thread.as_ref().is_some_and(|thread| !thread.is_finished());
-        alive && self.index == index && self.port == port
+        alive && self.index == index && self.local == local
     }
 
     /// Brings the peers to the plan. Answers what differed.
