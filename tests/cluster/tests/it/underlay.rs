@@ -150,6 +150,11 @@ fn networks_fit_the_hosts_and_follow_a_narrowing_path() {
     await_traffic(&c, &visitor);
     let web = places(&c.hosts[0], "web", "shop").pop_first().unwrap();
     in_app(&c, &format!("ping -c 1 -W 5 -s 5000 {web}")).expect("a fragmented datagram passes");
+    let published = places(&c.hosts[0], "web", "ingress").pop_first().unwrap();
+    has(
+        &sh(&c.hosts[1], &format!("ip route show {published}")),
+        "mtu 1230",
+    );
     await_no_problems(&c.hosts[0]);
     has(
         &shoal(&c.hosts[0], "network doctor"),

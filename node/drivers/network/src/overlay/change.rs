@@ -124,7 +124,7 @@ impl Walk<'_> {
             }
         }
         for address in changes.routes.iter().filter(|a| spoken(a)) {
-            self.route_task(*address, ingress.routes.get(address).copied(), index);
+            self.route_task(plan, *address, ingress.routes.get(address).copied(), index);
         }
         true
     }

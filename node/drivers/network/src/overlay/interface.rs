@@ -12,7 +12,7 @@ use crate::netlink::{Family, Message, Request, Socket};
 use crate::netns::Netns;
 
 const ROUTE_HEAD_BYTES: usize = 12;
-const METRIC_MTU: u16 = 2;
+pub(super) const METRIC_MTU: u16 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InterfaceSettings {

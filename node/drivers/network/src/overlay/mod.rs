@@ -217,7 +217,7 @@ impl Overlays {
             walk.sysctls(ingress);
             walk.addresses(ingress, index);
             walk.neighbours(&ingress.bridge, index, &ingress.neighbours, &entries);
-            walk.routes(ingress, index);
+            walk.routes(plan, ingress, index);
         }
         walk.rules(ingress);
         let rules = ingress.map(|ingress| {

@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
-use shoal_node_core_network::overlay::Ingress;
+use shoal_node_core_network::overlay::{Ingress, OverlayPlan};
 use shoal_node_os::netns::in_engine;
 
+use super::interface::{METRIC_MTU, put_route_mtu};
 use super::{Walk, address, family};
 use crate::expression::octets;
 use crate::netlink::{Message, Request};
@@ -33,15 +34,15 @@ const FALLBACK: u32 = 0x5aff_ffff;
 const FALLBACK_PRIORITY: u32 = 40_000;
 const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_REPLACE as u16;
 
-/// A route of ours: table, target, gateway. A target on the link is its own gateway.
-type Route = (u32, IpNet, IpAddr);
+/// A route of ours: table, target, gateway, MTU or 0. A target on the link is its own gateway.
+type Route = (u32, IpNet, IpAddr, u32);
 /// A rule of ours: the family, the interface that packets come in by, the mark, which is also the table, the protocol and
 /// the priority.
 type Rule = (bool, String, u32, u8, u32);
 
 impl Walk<'_> {
-    pub(super) fn routes(&mut self, ingress: &Ingress, index: u32) {
-        let planned = planned_routes(ingress);
+    pub(super) fn routes(&mut self, plan: &OverlayPlan, ingress: &Ingress, index: u32) {
+        let planned = planned_routes(plan, ingress);
         for v6 in [false, true] {
             let planned: BTreeSet<Route> = planned
                 .iter()
@@ -88,11 +89,16 @@ impl Walk<'_> {
     }
 
     /// A task of another node is reached by that node's address, or not at all any more.
-    pub(super) fn route_task(&mut self, task: IpAddr, gateway: Option<IpAddr>, index: u32) {
-        let route = |gateway| (u32::from(libc::RT_TABLE_MAIN), IpNet::from(task), gateway);
+    pub(super) fn route_task(
+        &mut self,
+        plan: &OverlayPlan,
+        task: IpAddr,
+        gateway: Option<IpAddr>,
+        index: u32,
+    ) {
         match gateway {
-            Some(gateway) => self.route(&route(gateway), index),
-            None => self.no_route(&route(everywhere(task.is_ipv6()).addr()), index),
+            Some(gateway) => self.route(&to_task(plan, task, gateway), index),
+            None => self.no_route(&to_task(plan, task, everywhere(task.is_ipv6()).addr()), index),
         }
     }
 
@@ -149,18 +155,29 @@ impl Walk<'_> {
     }
 }
 
-fn planned_routes(ingress: &Ingress) -> BTreeSet<Route> {
-    let main = u32::from(libc::RT_TABLE_MAIN);
+/// On a narrow path the bridge keeps the MTU that IPv6 needs, so only the route tells visitors the real one.
+fn to_task(plan: &OverlayPlan, task: IpAddr, gateway: IpAddr) -> Route {
+    let segment = plan
+        .ingress
+        .as_ref()
+        .and_then(|ingress| plan.segments.get(&ingress.network));
+    let mtu = segment
+        .filter(|_| task.is_ipv4())
+        .map_or(0, |segment| segment.mtu.of_routes());
+    (libc::RT_TABLE_MAIN.into(), task.into(), gateway, mtu)
+}
+
+fn planned_routes(plan: &OverlayPlan, ingress: &Ingress) -> BTreeSet<Route> {
     let tasks = ingress.routes.iter();
     let mut planned: BTreeSet<Route> = tasks
-        .map(|(task, gateway)| (main, IpNet::from(*task), *gateway))
+        .map(|(task, gateway)| to_task(plan, *task, *gateway))
         .collect();
-    planned.insert((FALLBACK, everywhere(false), Ipv4Addr::UNSPECIFIED.into()));
+    planned.insert((FALLBACK, everywhere(false), Ipv4Addr::UNSPECIFIED.into(), 0));
     for (gateway, peer) in &ingress.peers {
-        planned.insert((peer.mark, everywhere(false), (*gateway).into()));
+        planned.insert((peer.mark, everywhere(false), (*gateway).into(), 0));
         planned.extend(
             peer.address6
-                .map(|gateway| (peer.mark, everywhere(true), gateway.into())),
+                .map(|gateway| (peer.mark, everywhere(true), gateway.into(), 0)),
         );
     }
     planned
@@ -220,11 +237,15 @@ fn parse_route(message: &Message, index: u32) -> Option<Route> {
         attributes.u32(libc::RTA_TABLE)?,
         IpNet::new(target, *message.body.get(1)?).ok()?,
         attributes.get(libc::RTA_GATEWAY).map_or(Some(target), address)?,
+        attributes
+            .nested(libc::RTA_METRICS)
+            .and_then(|metrics| metrics.u32(METRIC_MTU))
+            .unwrap_or(0),
     ))
 }
 
 fn write_route(request: &mut Request, kind: u16, flags: u16, route: &Route, index: u32) {
-    let (table, target, gateway) = route;
+    let (table, target, gateway, mtu) = route;
     let mut head = [0; ROUTE_HEAD_BYTES];
     head[0] = family(gateway.is_ipv6());
     head[1] = target.prefix_len();
@@ -243,6 +264,9 @@ fn write_route(request: &mut Request, kind: u16, flags: u16, route: &Route, inde
     request
         .put_u32(libc::RTA_OIF, index)
         .put_u32(libc::RTA_TABLE, *table);
+    if kind == libc::RTM_NEWROUTE {
+        put_route_mtu(request, *mtu);
+    }
 }
 
 fn parse_rule(message: &Message, v6: bool) -> Option<Rule> {
