@@ -15,9 +15,10 @@ use crate::relocation::{ip_of, translated};
 use link::{Announcement, Link};
 use shoal_api_wire::membership::LocateResponse;
 use shoal_node_agent::ManagerPeer;
+use shoal_node_manager::Manager;
 use shoal_node_manager::serve::{Candidate, Sighting};
 use shoal_raft_consensus::epoch;
-use shoal_raft_objects::{ClusterId, NodeId, RaftId};
+use shoal_raft_objects::{ClusterId, NodeId, NodeState, RaftId};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::IpAddr;
@@ -185,7 +186,10 @@ impl Search {
             Sighting::Reported(other) => self.try_new(other),
             Sighting::Dialed { addr, by_manager } => {
                 let is_cut_off = self.ticks > EAGER_TICKS
-                    && self.membership.manager().is_some_and(|own| !own.has_leader());
+                    && self
+                        .membership
+                        .manager()
+                        .is_some_and(|own| !own.has_leader() || is_unreached(&own));
                 // A worker alone must not choose a manager's address.
                 if self.expected.take_if(|expected| *expected == addr).is_some() || (by_manager && is_cut_off)
                 {
@@ -288,7 +292,9 @@ fn missing(membership: &Membership) -> Vec<ManagerPeer> {
     let (state, led) = (manager.ledger.state(), manager.has_leader());
     let members = manager.ledger.consensus().members().into_iter();
     // A follower is in contact with the leader only, which looks for the others.
-    let silent = members.filter(|member| !member.reachable.unwrap_or(led));
+    let (me, calls_all) = (membership.credentials.identity().node, is_unreached(&manager));
+    let silent =
+        members.filter(|member| !member.reachable.unwrap_or(led) || (calls_all && member.peer.node != me));
     let named = silent.map(|member| {
         let node = state.node(&member.peer.node);
         ManagerPeer {
@@ -298,6 +304,16 @@ fn missing(membership: &Membership) -> Vec<ManagerPeer> {
         }
     });
     named.collect()
+}
+
+/// Whether no other manager has a session. A manager that has lost its address behind NAT can still win an election.
+fn is_unreached(manager: &Manager) -> bool {
+    let (state, consensus) = (manager.ledger.state(), manager.ledger.consensus());
+    consensus.members().iter().all(|member| {
+        let node = state.node(&member.peer.node);
+        member.peer.node == consensus.me().node
+            || node.is_some_and(|node| node.status.state == NodeState::Down)
+    })
 }
 
 /// The manager's host name with its port. A manager on loopback is on this host, and no name server is asked for it.
