@@ -54,7 +54,7 @@ pub fn dead_ports(
     let warning = |(port, to): (u16, SocketAddr)| {
         let firewall = match ingress.is_some_and(|ingress| ingress.routes.contains_key(&to.ip())) {
             true => {
-                ". If the port works on the task's own node, exempt `iifgroup 0x5a5a` from the reverse path filter in that node's firewall"
+                ". If the port works on the task's own node, run `shoal network doctor`, and if that passes, exempt `iifgroup 0x5a5a` from the reverse path filter in that node's firewall"
             }
             false => "",
         };
@@ -76,8 +76,9 @@ pub fn hidden_clients(sid: &str, interfaces: &[Interface], clients: &[Ipv4Addr])
         let routes = interfaces
             .iter()
             .flat_map(|link| link.routes.iter().map(move |route| (link, route)));
+        // The default routes of the ingress network apply only to packets that come from it.
         let best = routes
-            .filter(|(_, route)| route.contains(&IpAddr::V4(*client)))
+            .filter(|(_, route)| route.prefix_len() > 0 && route.contains(&IpAddr::V4(*client)))
             .max_by_key(|(_, route)| route.prefix_len());
         if let Some((link, _)) = best.filter(|(link, _)| link.for_containers) {
             let first = hidden.entry(&link.name).or_insert(*client);

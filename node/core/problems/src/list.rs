@@ -228,6 +228,7 @@ fn of_state(input: &Input<'_>) -> Vec<Problem> {
             node,
             voters,
             silent.contains(node.id.as_str()),
+            state.cluster().is_some_and(|cluster| cluster.spec.autolock),
             input.now,
         ));
     }

@@ -40,7 +40,13 @@ pub(crate) fn is_due_to_reboot(state: &State, found: &Problem, now: Now) -> bool
 }
 
 /// `is_silent`: the node did not respond to the request for its report.
-pub(crate) fn problems(node: &Node, voters: &[(NodeId, bool)], is_silent: bool, now: Now) -> Vec<Problem> {
+pub(crate) fn problems(
+    node: &Node,
+    voters: &[(NodeId, bool)],
+    is_silent: bool,
+    autolock: bool,
+    now: Now,
+) -> Vec<Problem> {
     let is_unreachable = voters.iter().any(|(id, reachable)| *id == node.id && !reachable);
     let state = match node.status.state {
         NodeState::Down => Some(down(node, now)),
@@ -51,6 +57,9 @@ pub(crate) fn problems(node: &Node, voters: &[(NodeId, bool)], is_silent: bool, 
     };
     let state = state.map(|found| Problem {
         hint: match node.status.state {
+            _ if autolock && node.manager.is_some() => {
+                "check the host; once its daemon has started, run shoal swarm unlock on it"
+            }
             _ if is_rebooting(node, now) => "wait for it to start again",
             NodeState::Down => {
                 "check the host, its daemon and its network; if it was reinstalled, repeat shoal swarm up"

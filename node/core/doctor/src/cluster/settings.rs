@@ -47,12 +47,19 @@ pub(super) fn problems(state: &State) -> Checked {
         .unchecked
         .iter()
         .map(|one| Skipped.finding(&one.reason, "see `shoal status`"));
-    Ok(found.chain(unchecked).collect())
+    let risks = list.advice.iter().filter(|risk| !is_about_managers(&risk.code));
+    let risks = risks.map(|risk| Note.finding(&risk.reason, &risk.hint));
+    Ok(found.chain(unchecked).chain(risks).collect())
+}
+
+fn is_about_managers(code: &str) -> bool {
+    code.contains("-manager")
 }
 
 pub(super) fn managers(state: &State) -> Checked {
     let advice = state.problems.as_ref()?.advice.iter();
     let advice: Vec<_> = advice
+        .filter(|risk| is_about_managers(&risk.code))
         .map(|risk| Note.finding(&risk.reason, &risk.hint))
         .collect();
     // `shoal status` has no advice for the smallest clusters, or from an older leader.
