@@ -11,7 +11,6 @@ mod conflicts;
 pub mod diff;
 mod document;
 pub mod fit;
-mod groups;
 pub mod images;
 pub mod jobs;
 mod loopback;

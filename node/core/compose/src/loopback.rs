@@ -1,10 +1,10 @@
 //! A port on a loopback address serves a program of one host, such as a proxy. So its service stays on that node.
 
-use crate::groups::network_owner;
 use crate::placement::{Scene, constraints, constraints_mut, remembered_node};
 use shoal_api_types::labels::{Affinity, ServiceOptions};
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, ServiceSpec, run_options};
+use shoal_node_core_cluster::data::groups::network_owner;
 use shoal_node_core_cluster::volumes::is_local;
 use shoal_raft_objects::{Availability, Node};
 

@@ -3,7 +3,6 @@
 //! Nothing here replaces a running task: the labels are the service's, and a constraint allows the node that the task is on.
 
 use crate::cluster::scheduler_node;
-use crate::groups::{self, Data, is_global, network_owner, replicas};
 use crate::{Cluster, Finding, Findings, Stack, jobs, loopback, names};
 use shoal_api_types::labels::{
     ALLOW_PARTIAL, Affinity, COMPOSE, FAILOVER, FAILOVER_MAX_LOSS, MAX_FREEZE, NODE_LOSS_LEASE,
@@ -11,8 +10,9 @@ use shoal_api_types::labels::{
     VOLUME_SHARED,
 };
 use shoal_api_types::mount::MountType;
-use shoal_api_types::swarm::{ServiceSpec, Task};
+use shoal_api_types::swarm::{ModeKind, ServiceSpec, Task};
 use shoal_node_core_cluster::constraint;
+use shoal_node_core_cluster::data::groups::{self, Data, is_global, network_owner};
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::validate;
 use std::collections::BTreeSet;
@@ -122,6 +122,18 @@ pub(crate) fn constraints(spec: &ServiceSpec) -> &[String] {
 
 pub(crate) fn constraints_mut(spec: &mut ServiceSpec) -> &mut Vec<String> {
     &mut spec.task_template.placement.get_or_insert_default().constraints
+}
+
+/// The tasks that may run at the same time.
+fn replicas(spec: &ServiceSpec) -> u64 {
+    match spec.mode.kind() {
+        ModeKind::Replicated { replicas } => replicas,
+        ModeKind::ReplicatedJob {
+            max_concurrent,
+            total,
+        } => max_concurrent.min(total),
+        ModeKind::Global | ModeKind::GlobalJob => 1,
+    }
 }
 
 /// The file's own value takes precedence.

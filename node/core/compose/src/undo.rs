@@ -2,9 +2,10 @@
 
 use crate::placement::{constraints_mut, earlier_tie, is_compose, needs_tie, share_among_replicas};
 use crate::stack::dependencies;
-use crate::{Finding, Findings, groups, names, revision};
+use crate::{Finding, Findings, names, revision};
 use shoal_api_types::labels::{ServiceOptions, Shared};
 use shoal_api_types::swarm::{Service, ServiceSpec};
+use shoal_node_core_cluster::data::groups;
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_schedule::cron;
 use std::collections::BTreeSet;

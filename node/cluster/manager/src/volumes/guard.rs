@@ -72,7 +72,10 @@ async fn check_image(manager: &Manager, state: &State, spec: &ServiceSpec) -> Re
     let mut image = None;
     if !is_exact(name) {
         image = deploy::preview(&manager.images, &service).await;
-        if image.as_deref().and_then(ServiceImage::resolved).is_none() {
+        let is_new = |new: &ServiceImage| {
+            new.resolved().is_some() && service.image.as_ref().is_none_or(|old| !old.same_content(new))
+        };
+        if !image.as_deref().is_some_and(is_new) {
             return Ok(None);
         }
     }

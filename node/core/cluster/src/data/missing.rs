@@ -67,7 +67,9 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
         true => {
             format!("volume {name} on {node} is older than its newest backup, as if its disk was reverted: ")
         }
-        false => format!("volume {name} is missing on {node}: mount its disk{restart}, "),
+        false => format!(
+            "volume {name} is missing on {node}: mount its disk{restart}, unmount one that covers it, "
+        ),
     };
     let newest = newest_copy(state, copy);
     if let Some((time, command)) = &newest {

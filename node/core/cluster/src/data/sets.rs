@@ -3,14 +3,15 @@
 //! The records say which data exists, where it is and who has had it. The specs of existing services add the members whose
 //! first task has not run yet.
 
+use super::groups::{joins_others, take_group};
+use super::site::{Member, Site, has_data, next_task, node_or_removed, wanted_task};
 use super::{inherited, members, protection};
-use crate::moves::{Member, Site, has_data, joins_others, next_task, node_or_removed, wanted_task};
 use crate::task::{is_over, is_wanted};
 use crate::volumes::{self, network_owner, records};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{ServiceOptions, Shared};
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{DataMember, Node, NodeId, Service, TaskState, Volume};
+use shoal_raft_objects::{DataMember, Node, NodeId, Service, Task, TaskState, Volume};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -165,15 +166,17 @@ pub(crate) fn sets_among<'a>(state: &'a State, services: &[&'a Arc<Service>]) ->
     services.iter().flat_map(|service| reader.read(service)).collect()
 }
 
-/// Returns `first` with all that is linked to it, also through others, and removes those from `rest`.
-pub fn take_group<T>(first: T, rest: &mut Vec<T>, are_linked: impl Fn(&T, &T) -> bool) -> Vec<T> {
-    let (mut group, mut done) = (vec![first], 0);
-    while let Some(member) = group.get(done) {
-        let linked: Vec<T> = rest.extract_if(.., |other| are_linked(member, other)).collect();
-        group.extend(linked);
-        done += 1;
-    }
-    group
+/// The node that has the data of the other services in the task's group, if there is exactly one, and the name of their set.
+pub(crate) fn home(state: &State, task: &Task, group: &str) -> Option<(NodeId, String)> {
+    let others = state.services().iter().filter(|other| {
+        other.id != task.service_id && ServiceOptions::of(&other.spec.labels).group == Some(group)
+    });
+    let sets = sets_among(state, &others.collect::<Vec<_>>());
+    let mut nodes: BTreeMap<_, _> = sets
+        .iter()
+        .filter_map(|set| Some((set.node.clone()?, set.name())))
+        .collect();
+    nodes.pop_first().filter(|_| nodes.is_empty())
 }
 
 struct Reader<'a> {
@@ -192,7 +195,8 @@ impl<'a> Reader<'a> {
         let owners: BTreeSet<&str> = all()
             .filter_map(|other| network_owner(&other.spec.task_template))
             .collect();
-        let links = |other: &&Arc<Service>| joins_others(other) || owners.contains(other.spec.name.as_str());
+        let links =
+            |other: &&Arc<Service>| joins_others(&other.spec) || owners.contains(other.spec.name.as_str());
         Self {
             state,
             linkable: all().filter(links).collect(),

@@ -1,8 +1,8 @@
 //! The data on a node that is about to be drained.
 
-use super::group::{Member, Site};
 use super::plan::{MOVES_MAX, begin, takes};
 use super::{home, includes_replica};
+use crate::data::{Member, Site};
 use crate::task::{is_wanted, occupies};
 use crate::volumes::{self, Affinity, binding, records};
 use shoal_raft_objects::{IdSource, MovePhase, Node, NodeId, ReplicaMove};

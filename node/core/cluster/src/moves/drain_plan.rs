@@ -1,8 +1,8 @@
 //! The preview of a drain: the scheduler and the planner of moves run on a copy of the state, which is then dropped.
 
 use super::drain::bound_members;
-use super::group::{Member, Site};
 use super::{all, evacuate, includes_replica};
+use crate::data::{Member, Site};
 use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::orchestrator::restart;

@@ -1,6 +1,6 @@
 //! Which host folders and files a move copies. Each keeps its path, so no spec changes, and its original stays as an outdated copy.
 
-use super::group::Member;
+use crate::data::Member;
 use crate::volumes::records;
 use shoal_api_types::labels::{SHARED_PATHS, VOLUME_GROUP};
 use shoal_raft_objects::{CopyState, FeatureLevel, MovedVolume, Node, ReplicaMove};

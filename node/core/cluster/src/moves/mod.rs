@@ -19,11 +19,11 @@
 //! A group has one move, with the volumes of all members. One replica leads it as above, and the others are its `companions`.
 //! If no member can have a standby, none leads, and the phases only pass the volumes on.
 
+mod cargo;
 mod companions;
 mod drain;
 mod drain_plan;
 mod folders;
-mod group;
 mod handover;
 mod machine;
 mod plan;
@@ -35,7 +35,6 @@ pub(crate) use companions::{evicts, hold};
 pub use drain::{bound_replicas, containers_with_volumes, evacuate};
 pub use drain_plan::plan_drain;
 pub use folders::enclosing;
-pub(crate) use group::{Member, Site, has_data, joins_others, next_task, node_or_removed, wanted_task};
 pub(crate) use machine::advance;
 pub use plan::{cancel, cancel_volume, request, request_volume, source_of, survey_query};
 pub use status::{status, statuses};
@@ -173,7 +172,7 @@ pub(crate) struct Reserved {
     /// Slots in which nothing may start.
     pub slots: BTreeSet<u64>,
     /// Moves whose standby may not start.
-    moves: Vec<String>,
+    pub moves: Vec<String>,
 }
 
 impl Reserved {

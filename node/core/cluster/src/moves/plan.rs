@@ -1,8 +1,9 @@
 //! Users' requests. Each function changes a copy of the moves, which the caller [stores](super::store), or says why not.
 
-use super::group::{Member, Site, cargo, wanted_task};
+use super::cargo::cargo;
 use super::replica::Replica;
 use super::{folders, home, includes_replica, pinned_node, target};
+use crate::data::{Member, Site, wanted_task};
 use crate::orchestrator::{is_dirty, rebalance, update};
 use crate::task::is_assigned;
 use crate::volumes::{binding, network_owner, records};

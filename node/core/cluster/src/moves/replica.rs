@@ -1,8 +1,9 @@
 //! The tasks of a replica that moves, and the obstacles to its move.
 
+use super::cargo::cargo;
 use super::companions;
-use super::group::{Member, cargo};
 use crate::constraint;
+use crate::data::Member;
 use crate::orchestrator::is_dirty;
 use crate::task::{by_age, is_assigned, is_over, is_wanted};
 use crate::volumes::VolumeName;

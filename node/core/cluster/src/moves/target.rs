@@ -1,6 +1,6 @@
 //! The choice of a node that suits all members of a move.
 
-use super::group::{Member, wanted_task};
+use crate::data::{Member, wanted_task};
 use crate::scheduler::filter::Pipeline;
 use crate::scheduler::{Load, load_of};
 use crate::volumes::{VolumeName, describe, is_external, records};

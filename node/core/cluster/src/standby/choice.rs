@@ -1,7 +1,8 @@
 //! The choice of a standby, and its replacement.
 
 use super::{discard, has_failed, is_source_broken, layout, members, moves_of, tasks};
-use crate::moves::{Member, check_external, check_fit, node_or_removed};
+use crate::data::{Member, node_or_removed};
+use crate::moves::{check_external, check_fit};
 use crate::scheduler::{Load, is_impaired, load_without};
 use crate::volumes::{is_ruled_out, records};
 use shoal_api_types::swarm::StandbyProblemKind;

@@ -3,9 +3,8 @@
 use super::{
     follow_volumes, has_failed, is_lost, is_source_broken, members, owned_by, owner_has_data, remove,
 };
-use crate::data::{DataSet, sets_among, sets_of};
+use crate::data::{DataSet, has_data, sets_among, sets_of};
 use crate::draft::Draft;
-use crate::moves::has_data;
 use crate::volumes::{self, records};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::StandbyOptions;

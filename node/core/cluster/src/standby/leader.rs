@@ -7,9 +7,9 @@ use super::{
     promotion, status, tasks,
 };
 use crate::draft::Draft;
+use crate::lease;
 use crate::node_loss::Policy;
 use crate::task::occupies;
-use crate::{lease, moves};
 use shoal_api_types::labels::STANDBY;
 use shoal_api_types::swarm::StandbyProblemKind::SourceBehind;
 use shoal_raft_objects::standby::{Fence, FenceCause, Phase};
@@ -145,7 +145,9 @@ pub(crate) fn advance(draft: &mut Draft<'_>, memory: &mut Memory, ids: &mut dyn 
         .services
         .iter()
         .filter_map(|name| view.service_named(name))
-        .filter(|service| labels::settings(service).is_some() || moves::joins_others(service))
+        .filter(|service| {
+            labels::settings(service).is_some() || crate::data::groups::joins_others(&service.spec)
+        })
         .collect();
     labels::apply(draft, &services, ids);
     let due = memory.timers.iter().filter(|(_, at)| **at <= draft.now);

@@ -1,8 +1,9 @@
 //! Each node's orders, derived from the records.
 
 use super::{moves_of, newest_versions, owner_has_data, replaced, tasks};
+use crate::data::next_task;
 use crate::keys::for_fetching;
-use crate::moves::{self, next_task};
+use crate::moves;
 use crate::volumes::records;
 use shoal_raft_objects::standby::{Phase, Retirement, StandbyCopy};
 use shoal_raft_objects::{CopyState, Duty, Event, NodeId, Object, Standby, StandbyOrder, Task};

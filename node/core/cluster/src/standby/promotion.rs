@@ -1,8 +1,9 @@
 //! The changes that a promotion makes: the fence, the switch, and the way back.
 
 use super::{discard, is_lost, is_moved_by, members, node_name, refusal, set_owner, tasks, update};
+use crate::data::has_data;
 use crate::draft::Draft;
-use crate::moves::{self, has_data};
+use crate::moves;
 use crate::task::{self, by_age};
 use crate::volumes::records;
 use shoal_api_types::Timestamp;

@@ -3,8 +3,8 @@
 use super::{
     choice, is_disk_dead, is_lost, is_source_broken, members, moves_of, node_name, tasks, whole_copy,
 };
+use crate::data::node_or_removed;
 use crate::lease;
-use crate::moves::node_or_removed;
 use crate::volumes::records;
 use shoal_api_types::durations;
 use shoal_api_types::labels::{FAILOVER, FAILOVER_MAX_LOSS, STANDBY};

@@ -4,7 +4,7 @@ use super::{
     choice, is_disk_dead, is_lost, is_source_broken, members, moves_of, node_name, promotion, refusal,
     remove, set_owner, status, update,
 };
-use crate::moves::{has_data, node_or_removed};
+use crate::data::{has_data, node_or_removed};
 use shoal_api_types::labels::STANDBY;
 use shoal_api_types::swarm::{PromoteRequest, PromoteResponse};
 use shoal_raft_objects::standby::{FenceCause, Phase};

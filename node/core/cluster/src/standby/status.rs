@@ -3,7 +3,6 @@
 use super::promotion::timestamp;
 use super::{choice, has_failed, is_lost, labels, members, node_name, refusal, tasks, whole_copy};
 use crate::data::{DataSet, sets_of};
-use crate::moves;
 use shoal_api_types::durations;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::BACKUP;
@@ -243,7 +242,11 @@ fn progress(state: &State, record: &Standby) -> Option<String> {
     })
 }
 
-fn current_problem(state: &State, record: &Standby, members: &[moves::Member]) -> Option<StandbyProblem> {
+fn current_problem(
+    state: &State,
+    record: &Standby,
+    members: &[crate::data::Member],
+) -> Option<StandbyProblem> {
     let of_copy = record.copy.as_ref().and_then(|copy| copy.problem.clone());
     let is_down = is_lost(state, &record.owner);
     // The standby's report may precede a brief restart of the daemon, or outlast it.

@@ -66,6 +66,14 @@ pub(crate) fn is_external(state: &State, name: &VolumeName, node: &NodeId) -> bo
             .is_some_and(|node| node.holds_volume(&text, VolumeStorage::External))
 }
 
+/// Whether other nodes may see the same files. An external volume may instead bind a folder of its node, as only a survey shows.
+pub(super) fn is_shared_storage(state: &State, name: &VolumeName, node: &NodeId) -> bool {
+    use CopyState::*;
+    is_external(state, name, node)
+        && records::get(state, &name.at(state, node), node)
+            .is_none_or(|record| !matches!(record.state, Current | Found | Reserved))
+}
+
 impl<'a> Replica<'a> {
     pub(super) fn last_node(&self, name: &VolumeName) -> Option<&'a NodeId> {
         let history = self.history.get_or_init(|| {
@@ -104,7 +112,7 @@ impl<'a> Replica<'a> {
                 CopyState::Current | CopyState::Found | CopyState::Reserved
             )
         });
-        if is_external(state, name, last) {
+        if is_shared_storage(state, name, last) {
             let all = copies(state, name);
             return Place::External(nodes(all.iter().filter(|copy| copy.state == CopyState::External)));
         } else if is_valid {

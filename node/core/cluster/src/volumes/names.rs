@@ -132,6 +132,11 @@ impl VolumeName {
         spec.mounts().filter(|mount| is_local(mount)).map(name).collect()
     }
 
+    /// Equal for names that are the same on every node.
+    pub fn key(&self) -> &str {
+        &self.text
+    }
+
     pub fn is_path(&self) -> bool {
         self.text.starts_with('/')
     }

@@ -103,7 +103,7 @@ pub(crate) fn binding(state: &State, task: &Task) -> Option<Binding> {
     let own = replica.locate();
     match network_owner(&task.spec).filter(|_| task.slot != 0) {
         Some(owner) => Some(beside(state, owner, own)),
-        None => own,
+        None => own.or_else(|| replica.locate_set()),
     }
 }
 

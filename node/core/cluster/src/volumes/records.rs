@@ -2,7 +2,7 @@
 //!
 //! The step derives its changes from the tasks each time, so a proposal that is refused loses nothing.
 
-use super::copies::is_external;
+use super::copies::is_shared_storage;
 use super::{Replica, VolumeName, may_have_data};
 use crate::data;
 use crate::draft::Draft;
@@ -153,7 +153,7 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
         let (state, node) = (draft.state(), &task.node_id);
         let (replica, text) = (Replica::of(state, task), name.at(state, node));
         // The move records its target when the copy is complete.
-        if is_external(state, name, node) || (!task.move_id.is_empty() && is_moving(state, &text)) {
+        if is_shared_storage(state, name, node) || (!task.move_id.is_empty() && is_moving(state, &text)) {
             continue;
         }
         let to = match get(state, &text, node).map(|record| record.state) {
@@ -217,7 +217,7 @@ impl Replica<'_> {
         let is_sure =
             !name.generated || container.is_some_and(|status| status.generated_volumes.contains(&text));
         let to = match get(state, &text, &task.node_id).map(|record| record.state) {
-            _ if is_external(state, name, &task.node_id) => return None,
+            _ if is_shared_storage(state, name, &task.node_id) => return None,
             Some(Found) if is_empty && !occupies(task) => return None,
             Some(Current | Found) if has_run => Current,
             Some(Reserved) if may_have_run => Current,

@@ -271,7 +271,7 @@ fn absent(state: &State, name: &str, node: &NodeId, was_removed: bool) -> Option
             .any(|task| occupies(task) && task.status.state >= TaskState::Ready),
     };
     let is_needed = match name.starts_with('/') {
-        // The deletion of a folder counts as intended only after the removal of its services.
+        // Only nodes of earlier releases count a folder as removed, which is believed after the removal of its services.
         true => {
             !was_removed
                 || record.missing

@@ -6,7 +6,6 @@ use super::paths::{self, inside, join, shown};
 use super::places::{Bind, Place, Places};
 use super::recorded::Recorded;
 use super::{ASK_BYTES, Archive, Files, PackRequest, PathKind};
-use crate::groups::bound_device;
 use crate::placement::{constraints, constraints_mut};
 use crate::{Finding, Findings, STACK_LABEL, Service};
 use shoal_api_types::labels::PROJECT_FILES;
@@ -14,6 +13,7 @@ use shoal_api_types::mount::{ImageOptions, Mount, MountType, VolumeOptions};
 use shoal_api_types::swarm::ServiceSpec;
 use shoal_node_core_cluster::volumes::is_system_path;
 use shoal_node_core_host::binds::clean;
+use shoal_node_core_host::data::bound_device;
 use shoal_node_core_host::project_files::{self, Reference, TOP};
 use std::collections::BTreeMap;
 

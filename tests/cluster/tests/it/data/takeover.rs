@@ -15,12 +15,12 @@ x-quick: &quick
   image: IMAGE
   command: sleep 9999
   stop_signal: SIGKILL
-  deploy: {update_config: {monitor: 300ms}}
+x-deploy: &deploy {update_config: {monitor: 300ms}}
 x-saved: &saved {shoal.backup: store, shoal.backup.schedule: "off", shoal.volumes.max-freeze: 30s}
 services:
-  db: {<<: *quick, volumes: ["data:/d"], labels: {<<: *saved, shoal.volumes.standby: 2s}}
-  dumped: {<<: *quick, volumes: ["tables:/d"], labels: {<<: *saved, shoal.backup.dump: echo dump}}
-  files: {<<: *quick, volumes: ["uploads:/d", "FOLDER:/folder"], labels: *saved}
+  db: {<<: *quick, volumes: ["data:/d"], deploy: {<<: *deploy, labels: {<<: *saved, shoal.volumes.standby: 2s}}}
+  dumped: {<<: *quick, volumes: ["tables:/d"], deploy: {<<: *deploy, labels: {<<: *saved, shoal.backup.dump: echo dump}}}
+  files: {<<: *quick, volumes: ["uploads:/d", "FOLDER:/folder"], deploy: {<<: *deploy, labels: *saved}}
 volumes: {data: , tables: , uploads: }
 "#;
 const SOURCES: [&str; 4] = ["app_db.1", "app_dumped.1", "app_files.1", "plain@host2"];

@@ -8,14 +8,18 @@ use shoal_raft_store::State;
 /// Any other replica is checked when its update begins.
 const REPLICAS_MAX: usize = 3;
 
-/// The tasks that `spec` would create on the nodes that have the service's data, if it names another image.
+/// The tasks that `spec` would create on the nodes that have the service's data, if it looks its image up again.
 pub fn successors(state: &State, spec: &ServiceSpec) -> Vec<Task> {
     let old = state.service_named(&spec.name);
     // A rollback returns to the image that the name had then.
     let mut versions = old
         .iter()
         .flat_map(|old| old.previous_spec.iter().chain([&old.spec]));
-    let is_known = versions.any(|known| image_of(&known.task_template) == image_of(&spec.task_template));
+    let is_known = versions.any(|known| {
+        let (known, new) = (&known.task_template, &spec.task_template);
+        // The tag may have moved before a forced update.
+        image_of(known) == image_of(new) && known.force_update == new.force_update
+    });
     if is_known || spec.mode.is_job() || !is_guarded(&spec.labels) {
         return Vec::new();
     }

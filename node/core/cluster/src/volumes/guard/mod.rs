@@ -33,7 +33,7 @@ struct Risk {
     data: Location,
     node: NodeId,
     evidence: Evidence,
-    /// Another host path. The refusal applies only if symbolic links lead both to the same files.
+    /// Other data. The refusal applies only if symbolic links or a `device` lead both to the same files.
     alias: Option<Location>,
     /// A service gets one refusal for each subject.
     subject: String,
@@ -162,8 +162,9 @@ impl Risk {
         if let Some(alias) = &self.alias {
             let other = report?
                 .iter()
-                .find(|other| other.name == alias.as_str() && !other.empty)?;
-            let (own, theirs) = (Location::of(&other.real_path)?, Location::of(&found?.real_path)?);
+                .find(|other| other.name == alias.split().0 && !other.empty)?;
+            let own = Location::of(&other.real_path)?.join(alias.split().1);
+            let theirs = Location::of(&found?.real_path)?.join(self.data.split().1);
             message = format!(
                 "{alias} has the files of {}; {message}",
                 own.overlap(&theirs)?.as_str()

@@ -5,6 +5,7 @@ use super::{Evidence, Risk, node_name};
 use crate::constraint;
 use crate::task::is_wanted;
 use crate::volumes::{Affinity, is_local, records};
+use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{ServiceOptions, Shared, VOLUME_SHARED};
 use shoal_api_types::mount::Mount;
 use shoal_node_core_host::data::{Location, is_guarded};
@@ -33,6 +34,13 @@ fn written(spec: &ServiceSpec) -> impl Iterator<Item = (&Mount, Location)> {
         .mounts()
         .filter(|mount| !mount.read_only && !spec.mode.is_job());
     mounts.filter_map(|mount| Some((mount, locate(mount, &mount.source)?)))
+}
+
+/// Whether only the node knows which folder this is: a path may lead through a link, and a volume that no stack has defined may
+/// bind a `device`.
+fn may_be_alias(mount: &Mount, data: &Location) -> bool {
+    let options = mount.volume_options.as_ref();
+    data.is_path() || (is_local(mount) && options.is_none_or(|options| !options.labels.contains_key(STACK)))
 }
 
 fn is_declared(a: &ServiceSpec, b: &ServiceSpec) -> bool {
@@ -97,13 +105,13 @@ fn against(state: &State, owner: &Service, old: Option<&ServiceSpec>, new: &Serv
     for (mount, theirs) in written(&owner.spec) {
         let may_meet = |(own, data): (&Mount, Location)| {
             data.overlap(&theirs).is_some()
-                || (data.is_path() && theirs.is_path())
+                || (may_be_alias(own, &data) && may_be_alias(mount, &theirs))
                 || own.source.contains("{{")
                 || mount.source.contains("{{")
         };
         // Its next task waits for the volume.
-        let yields = || options.affinity == Affinity::Strict && is_local(mount) && is_idle();
-        if !written(new).any(may_meet) || yields() {
+        let yields = options.affinity == Affinity::Strict && is_local(mount) && is_idle();
+        if !written(new).any(may_meet) {
             continue;
         }
         for placed in mounts::replicas(state, owner, mount) {
@@ -121,8 +129,9 @@ fn against(state: &State, owner: &Service, old: Option<&ServiceSpec>, new: &Serv
             let before = old.map(reached).unwrap_or_default();
             for own in reached(new) {
                 let (data, alias) = match own.overlap(&theirs) {
+                    Some(_) if yields => continue,
                     Some(inner) => (inner.clone(), None),
-                    None if own.is_path() && theirs.is_path() && !before.contains(&own) => {
+                    None if may_be_alias(mount, &theirs) && !before.contains(&own) => {
                         (theirs.clone(), Some(own.clone()))
                     }
                     None => continue,

@@ -1,10 +1,29 @@
-//! The bindings that only the records show: to a host folder outside a group, and to data from before a recovery.
+//! The bindings that only the records show: to the rest of a data set, to a host folder outside a group, and to data from before a recovery.
 
-use super::{Binding, Cause};
+use super::{Binding, Cause, is_ruled_out};
+use crate::task::is_assigned;
 use crate::volumes::{Replica, VolumeName, records};
 use shoal_raft_objects::CopyState;
 
 impl Replica<'_> {
+    /// A stack's member without data, as after `volume release`, creates it where the rest of its set is. A member that needs
+    /// the data of both could not start otherwise.
+    pub(super) fn locate_set(&self) -> Option<Binding> {
+        let (state, task) = (self.state, self.task);
+        let is_new = self.options.compose && self.is_strict() && task.slot != 0 && !is_assigned(task);
+        let group = self.options.group.filter(|_| is_new)?;
+        self.names().iter().find(|name| !name.per_replica)?;
+        let (node, set) = crate::data::home(state, task, group)?;
+        let node = state
+            .node(&node)
+            .filter(|node| node.is_schedulable() && !is_ruled_out(node, task))?;
+        Some(Binding {
+            text: format!("its data belongs with that of {set} on {}", node.display_name()),
+            nodes: vec![node.clone()],
+            cause: Cause::Reservation,
+        })
+    }
+
     /// A single strict replica that has neither a volume nor a group stays with the host folder that it used last.
     pub(super) fn locate_folder(&self) -> Option<Binding> {
         if !self.is_strict() || !self.has_one_copy() {

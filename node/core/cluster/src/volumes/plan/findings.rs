@@ -30,6 +30,12 @@ impl Planner<'_> {
             }
         }
         let node = binding.as_ref().and_then(|binding| binding.nodes.first());
+        if let Some(missing) = crate::data::missing(state, &member.task, None) {
+            self.notes.insert(finding(
+                member,
+                format!("the service waits, because {}", missing.message),
+            ));
+        }
         if member
             .spec
             .update_config

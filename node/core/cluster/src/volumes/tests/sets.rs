@@ -74,6 +74,16 @@ fn a_group_keeps_the_backups_of_a_removed_member_until_they_are_ended() {
 }
 
 #[test]
+fn members_without_data_join_their_set() {
+    let mut world = World::new();
+    for (name, mounts) in [("s_a", "a:/a"), ("s_b", "b:/b"), ("s_both", "a:/a b:/b")] {
+        world.deploy(compose(service(name, GROUP, mounts)));
+        assert_eq!(world.places(name), "n1");
+    }
+    assert_eq!(outline(&world), ["s_a.1 a b"]);
+}
+
+#[test]
 fn only_a_strict_replica_stays_with_its_folder() {
     for (labels, place) in [(STRICT, "/srv/db is on n1"), ("", "n2")] {
         let mut world = World::new();

@@ -1,13 +1,14 @@
-//! The replicas and jobs that have data on a node, and which of them can only move together.
+//! The replicas and jobs that have data on a node, by its records: the members of its data sets.
 
-use super::{Reserved, pinned_node};
+use super::groups::{Data, Links, take_group};
+use crate::moves::{Reserved, pinned_node};
 use crate::task::{by_age, is_assigned, is_over, is_wanted, prototype};
-use crate::volumes::{self, VolumeName, is_external, is_local, is_system_path, network_owner, records};
-use shoal_api_types::labels::{ServiceOptions, Shared};
+use crate::volumes::{self, VolumeName, is_external, is_local, is_system_path, records};
+use shoal_api_types::labels::ServiceOptions;
 use shoal_api_types::mount::MountType;
 use shoal_node_core_host::data::host_path;
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{Companion, CopyState, MovedVolume, Node, NodeId, Service, ServiceId, Task};
+use shoal_raft_objects::{Companion, CopyState, Node, NodeId, Service, ServiceId, Task};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -135,27 +136,15 @@ impl Member {
         all
     }
 
-    fn is_linked_to(&self, other: &Member) -> bool {
-        let (own, theirs) = (self.options(), other.options());
-        let is_tied = |options: &ServiceOptions<'_>| options.group.is_some() || options.follow.is_some();
-        let shares = self.data.iter().any(|name| name.is_among(&other.data));
-        if self.service.id == other.service.id {
-            return shares && (is_tied(&own) || own.shared != Shared::No || self.is_job());
-        }
-        let has_data = !self.data.is_empty() && !other.data.is_empty();
-        // Paths that are nested have different names, so only the label shows that link.
-        (has_data && own.group.is_some() && own.group == theirs.group)
-            || (shares && is_tied(&own) && is_tied(&theirs))
-            || self.joins_network_of(other)
-            || other.joins_network_of(self)
-    }
-
-    fn joins_network_of(&self, owner: &Member) -> bool {
-        let is_elsewhere =
-            |member: &Member| !member.is_here && member.wanted.as_deref().is_some_and(is_assigned);
-        network_owner(&self.next.spec) == Some(&owner.service.spec.name)
-            && !is_elsewhere(self)
-            && !is_elsewhere(owner)
+    fn links(&self) -> Links<'_> {
+        let data = self.data.iter().map(|name| Data {
+            name: name.key(),
+            // A path is among the data only if it is written or followed.
+            writes: name.writes || name.is_path(),
+            is_device: false,
+        });
+        let is_elsewhere = !self.is_here && self.wanted.as_deref().is_some_and(is_assigned);
+        Links::of_replica(&self.service.spec, data.collect(), is_elsewhere)
     }
 }
 
@@ -172,14 +161,6 @@ pub(crate) fn node_or_removed(state: &State, id: &NodeId) -> Arc<Node> {
         ..Node::default()
     };
     state.node(id).cloned().unwrap_or_else(|| removed().into())
-}
-
-/// Whether the service's own spec can make it part of another service's group.
-pub(crate) fn joins_others(service: &Service) -> bool {
-    let options = ServiceOptions::of(&service.spec.labels);
-    options.group.is_some()
-        || options.follow.is_some()
-        || network_owner(&service.spec.task_template).is_some()
 }
 
 /// The task that a replica would get next, without an id.
@@ -249,34 +230,8 @@ impl Site {
     /// `first`, and all members that are linked to it, also through others.
     pub fn group<'s>(&'s self, first: &'s Member) -> Vec<&'s Member> {
         let others = self.members.iter().filter(|member| member.id() != first.id());
-        crate::data::take_group(first, &mut others.collect(), |a, b| a.is_linked_to(b))
+        let mut others = others.map(|member| (member, member.links())).collect();
+        let group = take_group((first, first.links()), &mut others, |a, b| a.1.reaches(&b.1));
+        group.into_iter().map(|(member, _)| member).collect()
     }
-}
-
-/// The volumes that a move of `members` copies, and the names of which it moves only the records.
-pub(super) fn cargo(
-    state: &State,
-    members: &[&Member],
-    source: &Node,
-    target: &Node,
-) -> [Vec<MovedVolume>; 2] {
-    let (mut copied, mut uncopied) = (BTreeSet::new(), BTreeSet::new());
-    for member in members {
-        for name in &member.data {
-            let volume = MovedVolume {
-                source: name.on(source).into_owned(),
-                target: name.on(target).into_owned(),
-            };
-            let record = records::get(state, &volume.source, &source.id);
-            let is_reserved = record.is_some_and(|record| record.state == CopyState::Reserved);
-            let is_mounted =
-                name.mounted && member.is_here && member.wanted.as_deref().is_some_and(is_assigned);
-            match name.is_path() || (is_reserved && !is_mounted) {
-                true => uncopied.insert(volume),
-                false => copied.insert(volume),
-            };
-        }
-    }
-    let uncopied = uncopied.difference(&copied).cloned().collect();
-    [copied.into_iter().collect(), uncopied]
 }
