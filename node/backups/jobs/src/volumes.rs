@@ -85,12 +85,12 @@ impl Jobs {
     }
 
     async fn begin_backup(&self, repository: &Repository, job: BackupJob) -> Result<Begun> {
+        let table = self.engine.volumes.table().clone();
+        let (job, report) = blocking(move || contents::select(&table, job)).await?;
         self.check_not_reverted(&job).await?;
         let session = self.session(repository).await?;
         // No service is frozen or dumped for a target that is down.
         session.prepare().await?;
-        let table = self.engine.volumes.table().clone();
-        let (job, report) = blocking(move || contents::select(&table, job)).await?;
         let dump = match &job.dump {
             Some(dump) if !job.adds_dump || job.volumes.is_empty() => {
                 let saved = self.back_up_dump(&session, &job, dump).await?;

@@ -111,6 +111,7 @@ impl Scheduler {
         }
         let outdated = self.scope().await?.outdated;
         let mut saved = Vec::new();
+        let uploading = self.turns.try_take_all(batch, Work::Upload);
         while let Some((_, first)) = ready.first() {
             // Data may have moved during the wait for the turn.
             let node = first.source.subject.node_id.clone();
@@ -141,6 +142,8 @@ impl Scheduler {
                 saved.push((index, part));
             }
         }
+        drop(uploading);
+        self.turns.reads_ended(batch).await;
         for (index, part) in saved {
             if results[index].is_ok() && part.source.last.is_some() {
                 results[index] = self

@@ -94,9 +94,14 @@ impl Scheduler {
         prune: bool,
     ) -> Result<(), JobError> {
         if source.subject.kind == SourceKind::Cluster {
+            let mut sources = self
+                .stored_sources()
+                .await
+                .map_err(|error| JobError::new(FailureKind::Node, error.message))?;
+            sources.retain(|other| other.target == target.name);
             return self
                 .jobs
-                .expire_cluster(&repository(target, &source.repository), prune)
+                .expire_cluster(&repository(target, &source.repository), &sources, prune)
                 .await;
         }
         let (listed, _) = self
@@ -129,7 +134,7 @@ impl Scheduler {
         Ok(Progress::spawn(move |progress| async move {
             let (this, progress) = (&this, &progress);
             let check = |source: Source| async move {
-                let _turn = progress.wait_for(&this.turns, &source, Work::Read).await;
+                let _turn = progress.wait_for(&this.turns, &source, Work::Check).await;
                 (
                     path(&source),
                     this.check_repository(&source, read_all, progress).await,

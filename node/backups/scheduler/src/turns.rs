@@ -12,7 +12,10 @@ const LISTINGS_MAX: usize = 2;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Work {
     Write,
+    /// Marks the part of a write that deletes nothing, and so admits a read. A hung dump must not hold up a restore.
+    Upload,
     Read,
+    Check,
     /// Runs beside the repository's other job.
     List,
 }
@@ -67,6 +70,21 @@ impl Turns {
         }
     }
 
+    /// Waits for the reads that began during the batch's upload.
+    pub async fn reads_ended(&self, batch: &[Source]) {
+        let reads = |claim: &Claim| {
+            claim.work == Work::Read
+                && batch.iter().any(|source| {
+                    source.target == claim.target && claim.repositories.contains(&source.repository)
+                })
+        };
+        let _ = self
+            .0
+            .subscribe()
+            .wait_for(|running| !running.iter().any(reads))
+            .await;
+    }
+
     pub async fn writes_ended(&self, targets: &[String]) {
         let writes = |claim: &Claim| claim.work == Work::Write && targets.contains(&claim.target);
         let _ = self
@@ -84,8 +102,17 @@ impl Claim {
         if self.work == Work::List {
             return alike.count() < LISTINGS_MAX;
         }
+        if self.work == Work::Upload {
+            return true;
+        }
         let is_own = |repository: &String| self.repositories.contains(repository);
-        others.all(|other| other.work == Work::List || !other.repositories.iter().any(is_own))
+        let overlaps = |other: &Claim| other.repositories.iter().any(is_own);
+        let joins = self.work == Work::Read
+            && others
+                .clone()
+                .any(|other| other.work == Work::Upload && overlaps(other));
+        others
+            .all(|other| other.work == Work::List || (joins && other.work != Work::Read) || !overlaps(other))
             && alike.clone().count() < PER_TARGET_MAX
             && alike.filter(|other| other.node == self.node).count() < PER_NODE_MAX
     }

@@ -3,7 +3,9 @@
 //! An *item* is a volume by its name, or a host folder or file by its path. A *location* is an item or a path below it.
 
 use shoal_api_types::backup::{SourceKind, Subject};
-use shoal_api_types::labels::{BACKUP, BACKUP_DUMP, PROJECT_FILES, excluded_paths, is_disposable};
+use shoal_api_types::labels::{
+    BACKUP, BACKUP_DUMP, PROJECT_FILES, VOLUME_AFFINITY, excluded_paths, is_disposable,
+};
 use shoal_api_types::mount::{Mount as MountSpec, VolumeOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -129,7 +131,9 @@ impl Set {
         valued.volumes.is_empty()
             && valued.folders.is_empty()
             && valued.skipped.is_empty()
-            && (!excluded.is_empty() || self.owners.iter().any(Owner::is_disposable))
+            && (!excluded.is_empty()
+                || !self.uncovered.is_empty()
+                || self.owners.iter().any(Owner::is_disposable))
     }
 
     /// The data that a whole backup has, and as `skipped` what it cannot have.
@@ -144,7 +148,15 @@ impl Set {
         let is_valued = |mount: &&String| {
             let path = mount.split_once(" at ").map_or("", |(_, path)| path);
             let owners = || self.owners.iter();
-            !(owners().all(Owner::is_disposable) || owners().any(|owner| owner.excludes(path)))
+            // Each new task of such a service starts with empty anonymous volumes.
+            let is_mobile = |owner: &Owner| {
+                owner
+                    .labels
+                    .get(VOLUME_AFFINITY)
+                    .is_some_and(|value| value == "none")
+            };
+            let is_scratch = mount.starts_with("anonymous") && owners().all(is_mobile);
+            !(is_scratch || owners().all(Owner::is_disposable) || owners().any(|owner| owner.excludes(path)))
         };
         let named = self.items().chain(&self.absent);
         Subject {

@@ -8,7 +8,8 @@ use crate::Jobs;
 use crate::error::{Result, failed};
 use futures_util::TryStreamExt;
 use shoal_api_backend::Swarm;
-use shoal_api_types::backup::{GoodBackup, Repository, Source, SourceKind, StoredSnapshot};
+use shoal_api_types::backup::{GoodBackup, Repository, Source, SourceKind, StoredSnapshot, snapshot_entry};
+use shoal_api_types::event::STACK;
 use shoal_api_types::labels::Retention;
 use shoal_node_core_backup::retention;
 use shoal_node_drivers_restic::{Description, Session};
@@ -46,6 +47,8 @@ impl Jobs {
         let mut images = self.container_images(&session, &stored, &sources).await;
         let has_swarm = !self.swarm.is_single_host();
         let (mut skipped, mut added_bytes) = (Vec::new(), 0);
+        // Before the state is written, so that a stack which is deployed meanwhile gets no tag.
+        let deployed = self.deployed_stacks();
         if has_swarm {
             let written = self
                 .write_swarm(&swarm_key(repository)?, &scratch.path().join(SWARM_FILE))
@@ -70,6 +73,7 @@ impl Jobs {
         }
         let mut tags: Vec<String> = images.iter().map(ImageUse::tag).collect();
         tags.dedup();
+        tags.extend(&(&deployed & &self.deployed_stacks()) & &saved_stacks(&sources));
         let targets = self
             .swarm
             .known::<shoal_raft_objects::BackupTarget>()
@@ -95,9 +99,28 @@ impl Jobs {
         Ok(ClusterBackup { snapshot, skipped })
     }
 
-    pub async fn expire_cluster(&self, repository: &Repository, prune: bool) -> Result<()> {
+    /// Their tags.
+    fn deployed_stacks(&self) -> BTreeSet<String> {
+        let state = self
+            .swarm
+            .replica()
+            .map(|replica| replica.state)
+            .unwrap_or_default();
+        let services = state.services().iter();
+        services
+            .filter_map(|service| Some(stack_tag(service.spec.labels.get(STACK)?)))
+            .collect()
+    }
+
+    /// `sources` are those of the repository's target.
+    pub async fn expire_cluster(
+        &self,
+        repository: &Repository,
+        sources: &[Source],
+        prune: bool,
+    ) -> Result<()> {
         let session = self.session(repository).await?;
-        let (states, images) = expired(&session.snapshots().await?);
+        let (states, images) = expired(&session.snapshots().await?, &saved_stacks(sources));
         session.forget(&states, false).await?;
         session.forget(&images, prune).await
     }
@@ -142,8 +165,21 @@ impl Jobs {
     }
 }
 
+fn stack_tag(name: &str) -> String {
+    format!("stack={}", snapshot_entry(name))
+}
+
+/// The tags of the stacks whose data is backed up.
+fn saved_stacks(sources: &[Source]) -> BTreeSet<String> {
+    let subjects = sources.iter().map(|source| &source.subject);
+    subjects
+        .filter(|subject| subject.kind == SourceKind::Service)
+        .map(|subject| stack_tag(&subject.stack))
+        .collect()
+}
+
 /// The ids of the expired states, and of the images that no other state has.
-fn expired(all: &[StoredSnapshot]) -> (Vec<String>, Vec<String>) {
+fn expired(all: &[StoredSnapshot], stacks: &BTreeSet<String>) -> (Vec<String>, Vec<String>) {
     let Some(newest) = all.iter().rfind(is_state) else {
         return Default::default();
     };
@@ -151,7 +187,7 @@ fn expired(all: &[StoredSnapshot]) -> (Vec<String>, Vec<String>) {
         snapshot: newest.id.clone(),
         ..Default::default()
     });
-    let states = retention::expired(
+    let mut states = retention::expired(
         &Source {
             name: STATE_HOST.into(),
             last,
@@ -160,6 +196,14 @@ fn expired(all: &[StoredSnapshot]) -> (Vec<String>, Vec<String>) {
         KEEP,
         all,
     );
+    // A removed stack's data may be useless without its secrets and images.
+    for tag in stacks {
+        let last = all
+            .iter()
+            .filter(is_state)
+            .rfind(|state| state.tags.contains(tag));
+        states.retain(|id| last.is_none_or(|last| last.id != *id));
+    }
     let kept = all
         .iter()
         .filter(is_state)
@@ -194,12 +238,14 @@ mod tests {
                 id: n.to_string(),
                 time: Timestamp::from_unix(n, 0),
                 host: host.into(),
-                tags: vec![format!("image={image}"), "files=1".into()],
+                tags: vec![format!("image={image}"), stack_tag(image)],
                 complete: true,
                 ..Default::default()
             });
+        let all: Vec<_> = all.collect();
+        assert_eq!(expired(&all, &[stack_tag("old")].into()), (vec![], vec![]));
         assert_eq!(
-            expired(&all.collect::<Vec<_>>()),
+            expired(&all, &[stack_tag("kept")].into()),
             (vec!["2".into()], vec!["0".into()])
         );
     }

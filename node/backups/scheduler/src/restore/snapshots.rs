@@ -10,6 +10,9 @@ use shoal_api_types::backup::{Origin, STANDBY_VERSION, Source, SourceKind, Store
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::{records, restoring, retention};
 
+/// The backups of one run begin at different times at two targets.
+const TWIN_SECONDS_MAX: i64 = 600;
+
 /// A source with its complete snapshots.
 struct Series {
     source: Source,
@@ -48,6 +51,12 @@ impl Scheduler {
                 Err(error) => errors.push((source, error)),
             }
         }
+        for (source, error) in errors
+            .iter_mut()
+            .filter(|_| version.is_none() && request.at.is_none())
+        {
+            all.extend(self.at_other_target(source, meant, error, progress).await);
+        }
         let every: Vec<&StoredSnapshot> = all.iter().flat_map(|series| &series.snapshots).collect();
         let exact: Vec<_> = every
             .iter()
@@ -74,7 +83,21 @@ impl Scheduler {
                     .iter()
                     .rfind(|snapshot| is_exact(snapshot) || (run.is_some() && snapshot.run() == run)),
                 (None, Some(at)) => restoring::newest_at(&series.snapshots, &every, at),
-                (None, None) => series.latest.as_ref(),
+                (None, None) => {
+                    // A volume that is no longer mounted is only in earlier snapshots.
+                    let has_item = |snapshot: &&StoredSnapshot| {
+                        order
+                            .meaning
+                            .item
+                            .as_ref()
+                            .is_some_and(|item| snapshot.volumes.contains(item))
+                    };
+                    let latest = series.latest.as_ref();
+                    latest
+                        .filter(has_item)
+                        .or(series.snapshots.iter().rfind(has_item))
+                        .or(latest)
+                }
             };
             let is_needed = needed
                 .iter()
@@ -177,6 +200,37 @@ impl Scheduler {
             }
         }
         Ok(())
+    }
+
+    /// Stands in for a source that cannot be read. Backups that are much older are only named in `error`.
+    async fn at_other_target(
+        &self,
+        source: &Source,
+        meant: &[Source],
+        error: &mut Error,
+        progress: &Progress,
+    ) -> Option<Series> {
+        let time = |source: &Source| source.last.as_ref().map_or(0, |last| last.time.seconds);
+        let is_twin = |other: &&Source| {
+            other.target != source.target
+                && other.subject.dump == source.subject.dump
+                && other.last.is_some()
+                && records::share_data(other, source)
+        };
+        let other = meant.iter().filter(is_twin).max_by_key(|other| time(other))?;
+        let Source { target, name, .. } = other;
+        if time(other) < time(source) - TWIN_SECONDS_MAX {
+            error.message += &format!("; `shoal data restore {target}/{name}` restores an older backup");
+            return None;
+        }
+        progress.report(
+            name,
+            format!(
+                "WARNING: trying the target {target}, because {} failed: {error}",
+                source.target
+            ),
+        );
+        self.series(other).await.ok()
     }
 
     async fn series(&self, source: &Source) -> Result<Series> {

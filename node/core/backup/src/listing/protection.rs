@@ -16,6 +16,13 @@ pub(super) fn judge(
     let mut notes: Vec<String> = backups.iter().copied().filter_map(backup_fault).collect();
     notes.extend(standby.and_then(standby_fault));
     let is_stale = !notes.is_empty();
+    if !backups.is_empty()
+        && backups
+            .iter()
+            .all(|status| status.source.subject.schedule == "off")
+    {
+        notes.push("it has no schedule: only `shoal backup run` saves it".into());
+    }
     let (is_pending, omitted) = match standby {
         _ if !backups.is_empty() => (backups.iter().any(|status| status.source.last.is_none()), omitted),
         Some(standby) => {

@@ -188,3 +188,14 @@ fn an_exclusion_follows_the_subpath_of_its_mount() {
         assert_eq!(Vec::from_iter(set.excluded()), [expected]);
     }
 }
+
+#[test]
+fn the_affinity_none_gives_up_only_anonymous_volumes() {
+    let mut set = sets("n", &["web shoal.volumes.affinity=none a"]).remove(0);
+    set.uncovered = vec!["anonymous volume of the image of web".into()];
+    assert!(set.valued().skipped.is_empty() && !set.is_disposable());
+    set.volumes.clear();
+    assert!(set.is_disposable());
+    set.owners[0].labels.clear();
+    assert!(!set.is_disposable());
+}

@@ -104,7 +104,7 @@ fn an_emptied_volume_and_a_removed_target_end_no_series() {
     ok(&host, "exec db rm /data/file");
     let emptied = run(&mut host.shoal_command(&words("backup run db")));
     assert_eq!(snapshots(&host, "db")[0], good);
-    check_output("run", emptied, 0, &["WARNING: volume data of db", &good[..8]]);
+    check_output("run", emptied, 0, &["WARNING: db: volume data", &good[..8]]);
 
     std::fs::write(world.dir().join("key"), "another key").unwrap();
     shoal(

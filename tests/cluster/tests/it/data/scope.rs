@@ -104,6 +104,12 @@ fn binds_are_saved_without_their_cache_to_two_targets() {
         );
     }
 
+    shoal(&host, "data ls", 0, &["no schedule"]);
+    fs::remove_dir_all(&second).unwrap();
+    sh(&host, "exec shop-db-1", "echo wrong >/data/f");
+    shoal(&host, "data restore shop -y", 0, &["trying the target store"]);
+    assert_eq!(ok(&host, "exec shop-db-1 cat /data/f"), "orders");
+
     project.docker("compose stop");
     fs::remove_dir_all(project.dir.join("pg data")).unwrap();
     shoal(&host, "backup run store/shop", 1, &["pg data", "--reset"]);
@@ -150,6 +156,18 @@ fn a_dump_names_the_volumes_that_it_omits_or_saves_them() {
             .is_empty()
     );
     has(&advice(&host), "data of shop-other-1 has no backup");
+
+    // A restore does not wait for a hung dump.
+    sh(&host, "exec shop-web-1", "rm /rows/f; mkfifo /rows/f");
+    let mut client = host.shoal_command(&words("backup run shop")).spawn().unwrap();
+    eventually("the dump has begun", LIMIT, || {
+        ok(&host, "exec shop-web-1 ps")
+            .contains("cat /rows/f")
+            .then_some(())
+    });
+    shoal(&host, "data restore shop-web-1 -y", 0, &[]);
+    assert_eq!(ok(&host, "exec shop-web-1 cat /rows/f"), "rows");
+    assert!(!client.wait().unwrap().success());
 }
 
 #[test]
@@ -208,6 +226,10 @@ fn a_default_target_saves_a_stack_in_one_run_from_one_point() {
     assert!(!advice(&host).contains("data of"));
     assert!(!shoal(&host, "backup ls", 0, &[]).contains("app_cache"));
     assert_eq!(ok(&host, "ps -q"), tasks);
+
+    // The tag keeps the last state that has the stack.
+    shoal(&host, "backup run cluster", 0, &[]);
+    has(&restic(&world, "store/cluster", "snapshots --json"), "stack=app");
 
     let mount = format!("type=bind,src={},dst=/data", project.dir.display());
     ok(
