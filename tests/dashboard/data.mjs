@@ -49,7 +49,7 @@ describe("data", () => {
     await row(page, ID).waitFor({ state: "detached" });
   });
 
-  it("promotes a standby copy, but not for a viewer", async (t) => {
+  it("shows a viewer the standby copy, without actions", async (t) => {
     await shoal("service update -d --label-add shoal.volumes.standby=5s --label-add shoal.volumes.max-freeze=1m db");
     await eventually(async () => !!(await version("standby")));
     const { Location } = await version("standby");
@@ -58,7 +58,10 @@ describe("data", () => {
     await go(viewer, "#/data/db");
     await see(row(viewer, "Standby"), Location);
     assert.equal(await viewer.getByRole("main").getByRole("button").count(), 0);
+  });
 
+  it("promotes a standby copy", async (t) => {
+    const { Location } = await version("standby");
     const page = await signIn(t);
     await go(page, "#/data/db");
     await button(page, "Promote").click();

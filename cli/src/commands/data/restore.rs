@@ -20,8 +20,8 @@ const HELP: &str = "\
 Makes another version of the data live: by default the newest snapshot, or the standby copy if the
 live data is lost and that is newer. The daemon fetches the version while the services run, stops
 them, switches and starts them. It keeps the data that it replaces, and prints the command that
-goes back. Interrupting this command does not interrupt the restore. At a terminal, it shows the
-plan and asks first.
+goes back. An interruption ends the restore only before the services have stopped. At a terminal,
+it shows the plan and asks first.
 
 --as and -o leave the live data and the services alone. A dump is not loaded for you: fetch it with
 -o.

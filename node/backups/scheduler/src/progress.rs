@@ -36,6 +36,10 @@ impl Progress {
         self.0.is_some()
     }
 
+    pub fn has_lost_client(&self) -> bool {
+        self.0.as_ref().is_some_and(mpsc::Sender::is_closed)
+    }
+
     pub fn report(&self, name: &str, status: impl Into<String>) {
         if let Some(sender) = &self.0 {
             let _ = sender.try_send(JsonMessage::with_id(name, status));

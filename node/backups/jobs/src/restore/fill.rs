@@ -12,7 +12,7 @@ use shoal_node_core_cluster::keys;
 use shoal_node_drivers_restic::Session;
 use shoal_node_volumes::{ANONYMOUS, NewCopy, Wanted};
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 
@@ -78,6 +78,7 @@ impl Jobs {
         has_stopped: bool,
     ) -> Result<bool> {
         let mut manifest = manifest(session, id).await?;
+        let omitted = crate::jobs::find(session.snapshots().await?, id)?.lacks();
         let (mut all, mut sources) = (Vec::new(), BTreeMap::new());
         for (old, name) in &fill.names {
             let lacks = || {
@@ -100,6 +101,7 @@ impl Jobs {
                     labels: saved.labels,
                     options: saved.options,
                     entry,
+                    excluded: excluded_below(&omitted, &Path::new(old).join(&fill.path)),
                     ..Wanted::default()
                 },
             ));
@@ -165,6 +167,17 @@ impl Jobs {
         }
         Ok(!deferred.is_empty())
     }
+}
+
+/// `omitted` describes what a snapshot lacks.
+fn excluded_below(omitted: &[String], top: &Path) -> Vec<PathBuf> {
+    let locations = omitted.iter().filter_map(|what| {
+        what.strip_prefix("excluded volume ")
+            .or(what.strip_prefix("excluded host path "))
+    });
+    locations
+        .filter_map(|location| Some(Path::new(location).strip_prefix(top).ok()?.to_owned()))
+        .collect()
 }
 
 /// The first bytes of a regular file.

@@ -140,10 +140,14 @@ impl Jobs {
             report.versions.kept = kept;
             report.versions.warnings = jobs.settle(&restoring).await?;
             report.identities = on_disk(jobs.table(), move |table| {
-                let volumes = names.into_iter().filter(|name| !name.starts_with('/'));
-                volumes
-                    .map(|name| Ok((name.clone(), table.identity(&name)?)))
-                    .collect()
+                let identify = |name: String| {
+                    let found = match name.starts_with('/') {
+                        true => Ok(table.open_folder(&name).ok()??.identity()),
+                        false => table.identity(&name),
+                    };
+                    Some(found.map(|identity| (name, identity)))
+                };
+                names.into_iter().filter_map(identify).collect()
             })
             .await?;
             Ok(report)

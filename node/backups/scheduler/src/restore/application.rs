@@ -112,7 +112,13 @@ impl Scheduler {
         } else {
             "snapshot"
         };
-        for missing in absent.chain(&subject.skipped) {
+        // Data that was missing counts as skipped until the next backup.
+        let skipped = subject.skipped.iter().filter(|what| {
+            !names
+                .iter()
+                .any(|name| [format!("host path {name}"), format!("volume {name}")].contains(what))
+        });
+        for missing in absent.chain(skipped) {
             progress.report(
                 &step.name,
                 format!("WARNING: {missing} is not in this {version}, and was not restored"),

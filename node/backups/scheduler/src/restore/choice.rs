@@ -209,6 +209,19 @@ impl Scheduler {
                 };
                 choices.chosen.retain(|choice| is_other(&choice.name));
                 choices.unavailable.retain(|(name, _)| is_other(name));
+                // The records tell that a target which cannot be read has nothing better.
+                let is_covered = order
+                    .meaning
+                    .sources
+                    .iter()
+                    .filter(|source| is_own(&source.subject))
+                    .all(|source| {
+                        source.last.as_ref().is_none_or(|last| last.time <= time)
+                            && !items(&source.subject).any(is_lacking)
+                    });
+                if is_covered && point.epoch >= record.replaced {
+                    choices.failed.retain(|(name, _)| is_other(name));
+                }
                 choices.promotions.push((subject.owner.clone(), request));
             } else if is_requested {
                 choices.chosen.push(Choice {

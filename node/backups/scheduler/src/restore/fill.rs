@@ -181,14 +181,16 @@ impl Scheduler {
                 .trim_start_matches("host path ");
             if !is_replaced(location) {
                 continue;
-            } else if request.discard_live && location.starts_with('/') {
+            } else if request.discard_live {
                 return Err(Error::conflict(format!(
                     "--discard-live would delete {location}, which no snapshot has: restore without it, after freeing space"
                 )));
             }
             progress.report(
                 name,
-                format!("WARNING: {what} is excluded from backups, and leaves with the replaced data"),
+                format!(
+                    "{what} is excluded from backups, and is not restored: on the same node it stays as it is"
+                ),
             );
         }
         if let Some(before) = backup
@@ -355,6 +357,11 @@ fn explain(order: &Order, step: &RestoreStep, node: &ClusterNode, error: JobErro
         _ if error.kind == FailureKind::Damaged => format!(
             "{error}; `shoal data ls {0}` lists other versions for --version, and `shoal backup repair {0}` saves what is intact",
             step.name
+        ),
+        // The node cannot even write the restore's journal.
+        _ if error.message.contains("/.restores") => format!(
+            "{error}: if the disk of {} is full, free a few megabytes, as with `shoal data rm`; or choose another node with --node",
+            node.name
         ),
         _ if error.kind != FailureKind::NotEmpty => return api_error(error),
         _ if order.is_beside() => format!("{error}: choose another name for --as, or remove it first"),

@@ -76,6 +76,11 @@ impl Scheduler {
                 return Ok((Some(report), true));
             }
             self.restores.check_wanted(plan)?;
+            // Otherwise it could replace the live data hours later, when nobody expects that.
+            if order.stops() && progress.has_lost_client() {
+                tracing::warn!(source = plan.name, "gave up a restore whose client has left");
+                return Err(Error::conflict("its client has left"));
+            }
         }
         let state = self.state()?.unwrap_or_default();
         let services = super::application::to_stop(&state, order, plan, progress);
@@ -187,6 +192,13 @@ impl Scheduler {
                     &copy.name,
                     format!("the replaced data is version {}{until}", copy.version()),
                 );
+                if std::path::Path::new(&copy.location).starts_with(&copy.name) {
+                    progress.report(
+                        &copy.name,
+                        "WARNING: this is a mount point, so containers see the kept version in it as .shoal-kept, which only root can \
+                         read: if that disturbs one, save the version with -o and delete it",
+                    );
+                }
                 outcome.kept.push(copy);
             }
             outcome.not_started.extend(report.versions.warnings);

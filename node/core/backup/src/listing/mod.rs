@@ -78,7 +78,7 @@ pub fn entries(facts: &Facts, name: &str) -> Vec<Entry> {
     for standby in &facts.standbys {
         add_standby(&mut all, standby);
     }
-    for (node, volume) in &facts.unused {
+    for (node, volume) in facts.unused.iter().chain(&unused::left_behind(&facts.state)) {
         unused::add(&mut all, facts, node, volume);
     }
     for copy in &facts.kept {

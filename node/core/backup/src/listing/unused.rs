@@ -24,6 +24,26 @@ pub(super) fn outdated(state: &State, items: &[String]) -> Vec<String> {
         .collect()
 }
 
+/// The data that services have given up, each with its node. The containers of their earlier tasks may still have it.
+pub(super) fn left_behind(state: &State) -> Vec<(String, Volume)> {
+    let all = state
+        .volumes()
+        .iter()
+        .filter(|copy| copy.state == CopyState::Current && copy.members.is_empty());
+    let left = all.filter_map(|copy| {
+        let mut volume = Volume {
+            name: copy.name.clone(),
+            ..Volume::default()
+        };
+        volume
+            .labels
+            .to_mut()
+            .insert(STACK.into(), copy.last_user.as_ref()?.stack.clone());
+        Some((state.node(&copy.node)?.display_name().to_owned(), volume))
+    });
+    left.collect()
+}
+
 pub(super) fn add(all: &mut Vec<Entry>, facts: &Facts, node: &str, volume: &Volume) {
     let (name, labels, state) = (&volume.name, &volume.labels, &facts.state);
     let record = records::named(state, name).find(|copy| {

@@ -114,7 +114,7 @@ fn owner_reports(record: &Standby, kinds: &[StandbyProblemKind]) -> bool {
 
 const BROKEN: [StandbyProblemKind; 3] = [SourceMissing, SourceRecreated, SourceBehind];
 
-/// The volumes may have a disk of their own, which the node's conditions do not cover.
+/// The volumes may have a disk of their own, for which the node's conditions cover only I/O errors.
 fn is_disk_dead(state: &State, record: &Standby) -> bool {
     owner_reports(record, &[SourceFailed])
         || state

@@ -31,6 +31,8 @@ pub struct Wanted {
     pub entry: Option<String>,
     /// The new data is the kept copy with this time, and nothing is filled.
     pub kept: Option<i64>,
+    /// The relative paths that the version omits on purpose. They stay in the live data.
+    pub excluded: Vec<PathBuf>,
 }
 
 /// A copy that is not filled yet.
@@ -127,6 +129,10 @@ impl Restoring {
                     && !table.running_with(name, |_| true).is_empty()),
             is_filled: returning.is_some(),
             is_cleared: false,
+            excluded: match &returning {
+                Some(copy) => table.excluded_from(copy)?,
+                None => wanted.excluded,
+            },
             name: wanted.name,
             path: wanted.path,
             replace: wanted.replace,
@@ -137,6 +143,12 @@ impl Restoring {
             returning,
         };
         table.check_replaceable(&item)?;
+        if item.replace == Replace::Discard && !table.kept_inside(&item)?.is_empty() {
+            return Err(Error::conflict(format!(
+                "--discard-live would delete the kept versions inside {}: see `shoal data ls`, and remove them first",
+                item.name
+            )));
+        }
         Ok(item)
     }
 

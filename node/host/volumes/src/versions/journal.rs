@@ -60,6 +60,7 @@ pub(super) struct Item {
     /// Becomes the live data: `work`, an entry of it, or the files of `returning`.
     pub new: PathBuf,
     pub returning: Option<KeptCopy>,
+    pub excluded: Vec<PathBuf>,
     /// It is filled once its users have stopped.
     pub is_deferred: bool,
     pub is_filled: bool,

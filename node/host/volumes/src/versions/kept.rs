@@ -284,7 +284,7 @@ impl VolumeTable {
         self.directory().join(".kept")
     }
 
-    fn note(&self, name: &str, until: i64) -> PathBuf {
+    pub(super) fn note(&self, name: &str, until: i64) -> PathBuf {
         self.notes_directory()
             .join(format!("{}.{until}.json", hash(name)))
     }

@@ -9,6 +9,7 @@
 //! ```
 //! Everything blocks, apart from reading a kept copy.
 
+mod carry;
 mod fill;
 mod journal;
 mod kept;

@@ -167,6 +167,7 @@ impl Restoring {
                 "the new copy of {name} is missing: mount its disk"
             )));
         }
+        table.carry_over(&item, journal.until)?;
         table.accept(name);
         item.returning.map_or(Ok(()), |copy| table.delete_kept(&copy))
     }

@@ -6,6 +6,8 @@ use crate::across_nodes::{ok, sh};
 use crate::scheduled_backups::{add_target, single_host, snapshots};
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, Tool, World};
+use std::io::Read;
+use std::process::Stdio;
 
 const SAVED: &str = "-l shoal.backup=store -l shoal.backup.schedule=off";
 
@@ -46,7 +48,10 @@ fn nested_folders_keep_their_own_versions() {
 
     // The new host has a checkout, in which one file differs.
     ok(&host, "rm -f db files web");
-    script(&host, "rm -r apps/db; echo b >site");
+    script(
+        &host,
+        "mkdir lost; mv apps conf site lost; mkdir apps; touch apps/.gitkeep; echo a >conf; echo b >site",
+    );
     add_target(&new, world.dir());
     shoal(&new, "backup restore --all", 1, &["site is not empty", "--force"]);
     script(&host, "grep new apps/db/rows; grep b site");
@@ -122,4 +127,40 @@ fn a_project_folder_returns_to_the_time_before_a_new_service() {
         &["began after this version"],
     );
     assert_eq!(ok(host, "exec shop_web.1 ls /d"), "a\nb");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn excluded_paths_and_inner_versions_stay_in_place() {
+    let mut world = World::new();
+    let host = single_host(&mut world);
+    let dir = host.dir().display();
+    script(&host, "mkdir -p apps/db; echo saved >apps/db/rows");
+    add_target(&host, world.dir());
+    start(
+        &host,
+        &format!("--name db {SAVED} -l shoal.backup.exclude=/v/media -v {dir}/apps/db:/d -v data:/v"),
+    );
+    start(&host, &format!("--name files {SAVED} -v {dir}/apps:/d"));
+    sh(&host, "exec db", "mkdir /v/media; echo film >/v/media/f");
+    shoal(&host, "backup run", 0, &[]);
+    script(&host, "echo live >apps/db/rows");
+    let read = || ok(&host, "exec db cat /d/rows /v/media/f");
+
+    let mut command = host.shoal_command(&["data", "restore", "db"]);
+    let mut client = command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    client.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    client.kill().unwrap();
+    client.wait().unwrap();
+    // It keeps the live data only if the interrupted one has not replaced that.
+    let output = shoal(&host, "data restore db", 0, &[]);
+    assert_eq!(read(), "saved\nfilm");
+    shoal(&host, &format!("data restore {dir}/apps"), 0, &[]);
+    let kept = output.rsplit(' ').next().unwrap();
+    shoal(&host, &format!("data restore db --version {kept}"), 0, &[]);
+    assert_eq!(read(), "live\nfilm");
 }

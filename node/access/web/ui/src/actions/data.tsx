@@ -1,4 +1,4 @@
-// Backs up, restores and promotes data. The daemon conducts each, and continues if the tab closes.
+// Backs up, restores and promotes data. The daemon conducts each; closing the tab ends only a restore that has stopped nothing yet.
 import { request } from "../api/http";
 import type { DataVersion, Promotion } from "../api/types";
 import { Ago, Callout, Text } from "../components/basics";
