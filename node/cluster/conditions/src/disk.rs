@@ -24,13 +24,28 @@ pub(crate) fn read_space(path: &Path) -> Option<Space> {
 
 /// Blocks. Overwrites one byte in place, which needs no journal commit and so does not flush other programs' data.
 pub(crate) fn test_write(dir: &Path) -> TestWrite {
+    write_byte(&dir.join(PROBE_FILE))
+}
+
+/// Blocks. Whether `volumes` has a disk of its own that returns I/O errors. Delays do not count: databases may saturate it.
+pub(crate) fn has_failed(volumes: &Path, data_root: &Path) -> bool {
+    let device = |dir: &Path| stat(dir).map(|found| found.st_dev);
+    // No volume's name begins with a dot.
+    device(volumes) != device(data_root)
+        && matches!(
+            write_byte(&volumes.join(format!(".{PROBE_FILE}"))),
+            TestWrite::IoError
+        )
+}
+
+fn write_byte(path: &Path) -> TestWrite {
     let mut options = OpenOptions::new();
     let file = options
         .write(true)
         .create(true)
         .truncate(false)
         .mode(0o600)
-        .open(dir.join(PROBE_FILE));
+        .open(path);
     let written = file.and_then(|file| file.write_all_at(b"\n", 0).and_then(|()| file.sync_data()));
     match written.err().and_then(|error| Errno::from_io_error(&error)) {
         Some(errno @ (Errno::NOSPC | Errno::DQUOT | Errno::ROFS)) => {
@@ -73,6 +88,17 @@ impl Device {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_disk_of_the_volumes_fails_by_an_io_error() {
+        let (volumes, other_disk) = (tempfile::tempdir().unwrap(), Path::new("/proc"));
+        assert!(!has_failed(volumes.path(), other_disk));
+        let probe = volumes.path().join(".disk-probe");
+        std::fs::remove_file(&probe).unwrap();
+        // Address 0 is not mapped, so the write gets EIO.
+        std::os::unix::fs::symlink("/proc/self/mem", probe).unwrap();
+        assert!(has_failed(volumes.path(), other_disk));
+    }
 
     #[test]
     fn a_device_is_busy_only_while_saturated_and_progressing() {

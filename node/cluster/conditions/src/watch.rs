@@ -99,7 +99,10 @@ impl Sampler {
         let (dirs, root) = (self.dirs.clone(), self.data_root.clone());
         let mut spaces = Probe::spawn("disk-space", move || read_spaces(&dirs))?;
         let mut writes = Probe::spawn("disk-probe", move || disk::test_write(&root))?;
-        let (mut detector, mut number) = (Detector::default(), 0u32);
+        let volumes = self.data_root.join("volumes");
+        let (dir, root) = (volumes.clone(), self.data_root.clone());
+        let mut failures = Probe::spawn("volumes-probe", move || disk::has_failed(&dir, &root))?;
+        let (mut detector, mut number, mut has_failed) = (Detector::default(), 0u32, false);
         let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -112,7 +115,11 @@ impl Sampler {
                 let write = write.unwrap_or_else(|| TestWrite::Pending {
                     busy: self.device.was_busy(),
                 });
-                detector.sample_write(&self.data_root.to_string_lossy(), write);
+                has_failed = failures.poll().await.unwrap_or(has_failed);
+                match has_failed {
+                    true => detector.sample_write(&volumes.to_string_lossy(), TestWrite::IoError),
+                    false => detector.sample_write(&self.data_root.to_string_lossy(), write),
+                }
             }
             if let Some(memory) = memory::read() {
                 detector.sample_memory(memory);

@@ -34,4 +34,4 @@ pub use stacks::{STACK_LABEL, is_limited, stack_of};
 pub use subject::Subject;
 pub use table::RULES;
 pub use view::{Sight, View};
-pub use volumes::has_data;
+pub use volumes::{check_removal, has_data};

@@ -19,6 +19,12 @@ pub fn has_data(spec: &ServiceSpec) -> bool {
     options.compose || options.follow.is_some() || mounted(spec).next().is_some()
 }
 
+/// A kept version, `NAME.untilTIME`, has its stack's label, but only an admin shortens the history.
+pub fn check_removal(volume: &str) -> Verdict {
+    let time = volume.rsplit_once(".until").map(|(_, time)| time.parse::<u64>());
+    refuse_if(matches!(time, Some(Ok(_))), "removing a kept version of data")
+}
+
 fn mounted(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let mounts = spec.task_template.mounts();
     let volumes = mounts.filter(|mount| mount.kind == MountType::Volume);

@@ -17,7 +17,7 @@ use judge::{Judge, Stop, set_target};
 use shoal_api_backend::Error;
 use shoal_api_types::access::{Identity, Role};
 use shoal_api_types::go::percent_encode;
-use shoal_node_core_access::{Check, Match, Reply, Subject, View, admit, is_limited};
+use shoal_node_core_access::{Check, Match, Reply, Subject, View, admit, check_removal, is_limited};
 
 pub(super) async fn enforce(request: Request, next: Next<'_>) -> Answer {
     match &next.origin.caller {
@@ -94,6 +94,9 @@ impl Judge<'_> {
         }
         match (rule.check, rule.action) {
             (Check::Update, _) => self.update(request, subject, object).await,
+            (Check::Owned, "remove") if subject == Subject::Volume => {
+                Ok(check_removal(object["Name"].as_str().unwrap_or_default())?)
+            }
             (Check::Enter, "exec") => specs::exec(request).await,
             _ => Ok(()),
         }

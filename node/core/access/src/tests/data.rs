@@ -35,6 +35,12 @@ fn around() -> Surroundings {
 }
 
 #[test]
+fn only_an_admin_removes_a_kept_version() {
+    assert!(crate::check_removal("n1/a_data.until1790000000").is_err());
+    assert!(crate::check_removal("a_data.until-monday").is_ok());
+}
+
+#[test]
 fn labels_refer_only_to_the_own_stack() {
     let group = |name| label("shoal.volumes.group", name);
     let follow = |name| label("shoal.volumes.follow", name);

@@ -1,6 +1,6 @@
-//! The labels that end protection by being added: `shoal.data=disposable` and `shoal.backup.exclude`.
+//! The labels that end protection by being added: `shoal.data=disposable`, `shoal.backup.exclude` and `shoal.backup.schedule=off`.
 
-use shoal_api_types::labels::{BACKUP, BACKUP_EXCLUDE, DATA, excluded_paths, is_disposable};
+use shoal_api_types::labels::{BACKUP, BACKUP_EXCLUDE, BACKUP_SCHEDULE, DATA, excluded_paths, is_disposable};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -26,7 +26,16 @@ pub(super) fn warnings(old: &Labels, new: &Labels, default: Option<&str>) -> Vec
             "its backups of {paths} end, because of the label {BACKUP_EXCLUDE}"
         ));
     }
+    if is_saved(old) && is_unscheduled(new) && !is_unscheduled(old) {
+        all.push(format!(
+            "its scheduled backups end, because of the label {BACKUP_SCHEDULE}=off"
+        ));
+    }
     all
+}
+
+pub(super) fn is_unscheduled(labels: &Labels) -> bool {
+    labels.get(BACKUP_SCHEDULE).is_some_and(|value| value == "off")
 }
 
 /// Keeps a rollback from leaving out more than `current` does. Returns a warning.
@@ -34,6 +43,8 @@ pub(super) fn roll_back(current: &Labels, previous: &mut Labels) -> Option<Strin
     let keys = [
         (is_disposable(previous) && !is_disposable(current)).then_some(DATA),
         (!added_paths(current, previous).is_empty()).then_some(BACKUP_EXCLUDE),
+        (current.contains_key(BACKUP) && is_unscheduled(previous) && !is_unscheduled(current))
+            .then_some(BACKUP_SCHEDULE),
     ];
     let keys: Vec<&str> = keys.into_iter().flatten().collect();
     for &key in &keys {

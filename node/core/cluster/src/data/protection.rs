@@ -183,7 +183,8 @@ pub fn as_stored(old: Option<&ServiceSpec>, spec: &ServiceSpec) -> ServiceSpec {
 /// Completes the spec that a rollback returns to. A rollback may be what ends an outage, so it is not refused: the settings
 /// that would contradict the policy stay too.
 pub fn roll_back(current: &ServiceSpec, previous: &mut ServiceSpec) -> Option<String> {
-    let kept = keep(&policy(&current.labels), &mut previous.labels, &[]);
+    let undone = exclusions::is_unscheduled(&current.labels).then_some(BACKUP_SCHEDULE);
+    let kept = keep(&policy(&current.labels), &mut previous.labels, undone.as_slice());
     if !kept.is_empty() && validate::protection(previous, Some(current)).is_err() {
         for key in [VOLUME_AFFINITY, NODE_LOSS, SHARED_PATHS].into_iter().chain(KEYS) {
             previous.labels.remove(key);

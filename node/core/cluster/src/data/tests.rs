@@ -79,6 +79,13 @@ fn a_rollback_restores_nothing_that_contradicts_the_policy() {
 }
 
 #[test]
+fn a_rollback_resumes_scheduled_backups() {
+    let mut previous = spec("");
+    protection::roll_back(&spec("backup=a backup.schedule=off"), &mut previous);
+    assert_eq!(previous, spec("backup=a"));
+}
+
+#[test]
 fn data_is_left_out_only_with_a_warning_and_not_by_a_rollback() {
     for (old, new, default, phrase) in [
         ("backup=a", "backup=a backup.exclude=/db", None, "of /db end"),
@@ -89,6 +96,12 @@ fn data_is_left_out_only_with_a_warning_and_not_by_a_rollback() {
             "of /c end",
         ),
         ("", "backup.exclude=/db", None, ""),
+        (
+            "backup=a",
+            "backup=a backup.schedule=off",
+            None,
+            "scheduled backups end",
+        ),
         ("", "data=disposable", Some("d"), "target d end"),
         ("backup=a", "backup=a data=disposable", None, "continue"),
     ] {

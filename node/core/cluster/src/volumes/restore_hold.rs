@@ -2,11 +2,11 @@
 
 use super::records;
 use crate::orchestrator::stopping;
-use crate::task::{is_on_lost_node, is_over, is_wanted, occupies};
+use crate::task::{by_age, is_on_lost_node, is_over, is_wanted, occupies, was_stopped};
 use shoal_api_types::backup::{RestoreHold, RestorePlan, RestoreStep, SourceKind};
 use shoal_api_types::swarm::{ModeKind, ServiceCommand};
 use shoal_node_core_host::data::host_path;
-use shoal_raft_objects::{NodeId, Now, Service, TaskState, Write};
+use shoal_raft_objects::{Availability, NodeId, Now, Service, Task, TaskState, Write};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -79,6 +79,7 @@ pub fn hold(
         if !is_meant || (plan.steps.is_empty() && service.stopped) {
             continue;
         }
+        check_restart(state, service)?;
         let next = stopping::request(state, service, ServiceCommand::Stop, now);
         let mut next = next.map_err(|why| format!("could not stop {}: {why}", service.spec.name))?;
         next.restoring = Some(Box::new(RestoreHold {
@@ -89,6 +90,25 @@ pub fn hold(
         writes.push(update(next));
     }
     Ok(writes)
+}
+
+/// A paused node keeps its tasks, but would not start their successors.
+fn check_restart(state: &State, service: &Service) -> Result<(), String> {
+    let running = state
+        .tasks_of_service(&service.id)
+        .filter(|task| is_wanted(task) && occupies(task) && !is_on_lost_node(state, task));
+    for binding in running.filter_map(|task| super::binding(state, task)) {
+        if let [node] = &binding.nodes[..]
+            && node.spec.availability == Availability::Pause
+        {
+            let (name, node) = (&service.spec.name, node.display_name());
+            return Err(format!(
+                "{name} could not start again, because {node} is paused: run `shoal node update --availability active {node}`, \
+                 or stop the service first"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn covers(new: &RestorePlan, old: &RestorePlan) -> bool {
@@ -174,8 +194,18 @@ pub fn still_running(state: &State, id: i64) -> Option<&str> {
 /// Whether the service should run, and has yet to start all its replicas.
 pub fn is_starting(state: &State, service: &Service) -> bool {
     let tasks = || state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
-    let started =
-        tasks().filter(|task| matches!(task.status.state, TaskState::Running | TaskState::Complete));
+    // A replica that is not restarted may have done its work long ago.
+    let has_finished = |task: &Task| {
+        task.status.state == TaskState::Complete
+            && !was_stopped(task)
+            && state
+                .tasks_of_slot(&service.id, task.slot)
+                .all(|other| by_age(other, task).is_le())
+    };
+    let started = state.tasks_of_service(&service.id).filter(|task| {
+        (is_wanted(task) && matches!(task.status.state, TaskState::Running | TaskState::Complete))
+            || has_finished(task)
+    });
     match service.spec.mode.kind() {
         _ if service.stopped || service.spec.mode.is_job() => false,
         ModeKind::Replicated { replicas } => (started.count() as u64) < replicas,

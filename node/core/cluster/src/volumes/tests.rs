@@ -470,6 +470,8 @@ fn system_paths_hold_no_data() {
         "/etc/localtime",
         "/var/lib/docker/volumes",
         "/tmp/",
+        "/usr/local/bin/docker",
+        "/usr/share/zoneinfo",
     ] {
         assert!(super::is_system_path(path), "{path}");
     }
@@ -479,6 +481,10 @@ fn system_paths_hold_no_data() {
         "/var/lib/docker-data",
         "/tmp/project/data",
         "/etc/letsencrypt",
+        "/usr/local/mysql/data",
+        "/usr/share/nginx/html",
+        "/run/media/me/disk",
+        "/var/lib/docker/volumes/app/db",
     ] {
         assert!(!super::is_system_path(path), "{path}");
     }

@@ -37,11 +37,27 @@ pub fn is_system_path(path: &str) -> bool {
         path.strip_prefix(tree)
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    // Applications keep data in some of these trees.
-    let is_data = ["/usr/local/var", "/usr/src"].into_iter().any(below);
     let in_etc = path.strip_prefix("/etc/").and_then(|rest| rest.split('/').next());
     DIRECTORIES.contains(&path)
         || in_etc.is_some_and(|name| IN_ETC.split(' ').any(|known| known == name))
         || path.ends_with(".sock")
-        || (TREES.into_iter().any(below) && !is_data)
+        || (TREES.into_iter().any(below) && !is_application_folder(path))
+}
+
+/// Applications keep data in some parts of the system's trees.
+fn is_application_folder(path: &str) -> bool {
+    match path.split('/').skip(1).collect::<Vec<_>>()[..] {
+        ["usr", "src", ..] | ["run", "media", _, ..] => true,
+        ["usr", "share", name, ..] => {
+            ["elasticsearch", "hassio", "nginx", "opensearch", "www"].contains(&name)
+        }
+        ["usr", "local", name, ..] => {
+            let is_standard = "bin etc go include lib lib64 libexec man sbin share"
+                .split(' ')
+                .any(|known| known == name);
+            !is_standard && !name.starts_with("cuda") && name != "nvidia"
+        }
+        ["var", "lib", "docker", "volumes", _, folder, ..] => folder != "_data",
+        _ => false,
+    }
 }

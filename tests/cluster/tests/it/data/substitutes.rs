@@ -207,6 +207,17 @@ fn links_renames_and_new_images_are_refused_before_a_write() {
     }
     assert!(!ok(host, "service inspect app_db").contains(&newer));
 
+    let left = Project::new(host, "left", &file("old: , new: ", &[("db", "old:/d")]));
+    left.expect(DEPLOY, 0, &[]);
+    left.edit("compose.yaml", "old:/d", "new:/d");
+    left.expect(&format!("{DEPLOY} --leave-data left_old:/d"), 0, &[]);
+    shoal(
+        host,
+        "data ls --format {{.Name}}={{.Protection}}",
+        0,
+        &["left_old=unused"],
+    );
+
     app.edit("compose.yaml", "  db:", "  pg:");
     let by_docker = format!(
         "stack deploy --detach --prune --resolve-image never -c {}/compose.yaml app",

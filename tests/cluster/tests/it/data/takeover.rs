@@ -23,7 +23,7 @@ services:
   files: {<<: *quick, volumes: ["uploads:/d", "FOLDER:/folder"], deploy: {<<: *deploy, labels: *saved}}
 volumes: {data: , tables: , uploads: }
 "#;
-const SOURCES: [&str; 4] = ["app_db.1", "app_dumped.1", "app_files.1", "plain@host2"];
+const SOURCES: [&str; 4] = ["app_db.1", "app_dumped.1", "app_files.1", "plain"];
 
 /// What a change of the build must leave as it is.
 fn outline(c: &Cluster) -> impl PartialEq + std::fmt::Debug + use<> {

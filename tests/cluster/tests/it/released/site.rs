@@ -194,7 +194,7 @@ fn continue_backups(sample: &Sample, host: &Host) {
     });
     // Neighbouring tests can prolong a freeze beyond the default limit.
     for service in ["site_db", "site_files"] {
-        ok(
+        shoal(
             host,
             &format!(
                 "service update -d --no-resolve-image --label-add shoal.volumes.max-freeze=30s {service}"

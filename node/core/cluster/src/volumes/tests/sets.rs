@@ -3,9 +3,9 @@
 use super::guard::{compose, service};
 use super::{GROUP, STRICT, World};
 use crate::data::{self, DataSet, protection};
-use crate::volumes::records;
+use crate::volumes::{records, restore_hold};
 use shoal_api_types::labels::{BACKUP, STACK_REVISION};
-use shoal_raft_objects::{Availability, ServiceSpec};
+use shoal_raft_objects::{Availability, ServiceSpec, TaskState, TaskStatus, Time, Write};
 
 fn backed_up(mut spec: ServiceSpec) -> ServiceSpec {
     spec.labels.insert(BACKUP.into(), "store".into());
@@ -81,6 +81,38 @@ fn members_without_data_join_their_set() {
         assert_eq!(world.places(name), "n1");
     }
     assert_eq!(outline(&world), ["s_a.1 a b"]);
+}
+
+#[test]
+fn a_restore_stops_nothing_on_a_paused_node_and_awaits_no_finished_replica() {
+    let (mut world, mut seed) = (World::new(), service("s_seed", GROUP, "a:/d"));
+    seed.task_template.restart_policy = serde_json::from_str(r#"{"Condition": "none"}"#).expect("a policy");
+    world.deploy(seed);
+    let hold = |world: &World| {
+        restore_hold::hold(
+            &world.state,
+            &Default::default(),
+            &["s_seed".to_owned()].into(),
+            Time(1).into(),
+        )
+    };
+    world.set("n1", Availability::Pause);
+    assert!(hold(&world).is_err_and(|why| why.contains("n1 is paused")));
+    world.set("n1", Availability::Active);
+
+    let task = world.state.tasks().iter().next().expect("a task").id.clone();
+    let status = TaskStatus {
+        state: TaskState::Complete,
+        ..TaskStatus::default()
+    };
+    world.write(vec![Write::Status { task, status }]);
+    world.settle();
+    world.write(hold(&world).expect("it may stop"));
+    world.settle();
+    world.write(restore_hold::release(&world.state, 0, true));
+    world.settle();
+    let seed = world.state.service_named("s_seed").expect("a service");
+    assert!(!seed.stopped && !restore_hold::is_starting(&world.state, seed));
 }
 
 #[test]
