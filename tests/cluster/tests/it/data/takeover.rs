@@ -39,7 +39,7 @@ fn outline(c: &Cluster) -> impl PartialEq + std::fmt::Debug + use<> {
         (source.repository, scope, source.last.map(|last| last.snapshot))
     });
     (
-        (nodes, standby.id, standby.epoch, standby.kept.len()),
+        (nodes, standby.id, standby.epoch),
         sources,
         ok(
             manager,
@@ -108,6 +108,8 @@ fn a_running_cluster_is_taken_over_and_can_go_back() {
     shoal(manager, "data ls app_db", 0, &["live", "standby", &old[0][..8]]);
     Project::new(&c.hosts[1], "app", &file).expect(DEPLOY, 0, &[]);
 
+    // Only the way back may set a copy aside, because the earlier build's points have no versions.
+    assert!(await_status(&c, "a standby", |_| true).kept.is_empty());
     change_build(&mut c, earlier().as_deref());
     shoal(&c.hosts[0], "backup run app_db", 0, &[]);
     change_build(&mut c, None);
