@@ -5,7 +5,7 @@ use crate::codes::DATA_UNPROTECTED;
 use shoal_api_types::backup::{SourceKind, Subject};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::is_disposable;
-use shoal_api_types::problems::{CLUSTER_SOURCE, Problem};
+use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
 use shoal_node_core_backup::{coverage, services};
 use shoal_raft_objects::ServiceSpec;
 use shoal_raft_store::State;
@@ -62,9 +62,19 @@ pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subj
                 "keep it in a named local volume or host folder, and not in a global service".into(),
             ),
         };
+        let name = names.first().copied().unwrap_or_default();
+        let is_service = all
+            .iter()
+            .any(|data| data.owner == name && data.kind == SourceKind::Service);
         Problem {
+            // Every user sees the kind `cluster`, whatever the stack.
+            kind: if is_service {
+                ProblemKind::Service
+            } else {
+                ProblemKind::Container
+            },
             id: format!("data/{stack}/{topic}"),
-            name: names.first().copied().unwrap_or_default().into(),
+            name: name.into(),
             stack: stack.into(),
             source: CLUSTER_SOURCE.into(),
             hint: format!("{remedy}; {DISPOSABLE}"),
