@@ -7,7 +7,6 @@ use shoal_api_types::transfer::VolumeIdentity;
 use shoal_node_core_host::data::is_system_path;
 use std::fs::{File, Metadata};
 use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 pub struct Folder {
@@ -22,7 +21,7 @@ pub struct Folder {
 impl Folder {
     pub fn identity(&self) -> VolumeIdentity {
         VolumeIdentity {
-            id: self.metadata.ino().to_string(),
+            id: crate::host_paths::stamp(&self.real),
             filled: !self.is_empty,
         }
     }

@@ -151,7 +151,7 @@ pub(crate) fn read(path: &str) -> std::io::Result<Option<HostPath>> {
 }
 
 /// The inode and its time of birth: inodes are reused, and the roots of all ext4 disks have the same.
-fn stamp(path: &str) -> String {
+pub(crate) fn stamp(path: impl rustix::path::Arg) -> String {
     let found = rustix::fs::statx(CWD, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::BTIME);
     found
         .map(|own| {

@@ -167,3 +167,19 @@ fn only_known_network_file_systems_are_external() {
     let on_network = paths.map(|path| binds::mounted_at(table, path).unwrap().is_network());
     assert_eq!(on_network, [true, true, false, false]);
 }
+
+#[test]
+fn a_folder_that_reuses_an_inode_has_another_identity() {
+    let (node, parent) = (Node::new(), tempfile::tempdir().unwrap());
+    let path = parent.path().join("data");
+    let [first, second] = [(); 2].map(|()| {
+        std::fs::create_dir(&path).unwrap();
+        let folder = node.table.open_folder(path.to_str().unwrap()).unwrap();
+        let id = folder.unwrap().identity().id;
+        std::fs::remove_dir(&path).unwrap();
+        // Longer than a tick of the clock for file times.
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        id
+    });
+    assert_ne!(first, second);
+}
