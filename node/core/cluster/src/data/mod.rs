@@ -2,8 +2,8 @@
 //!
 //! `docs/internals/data.md` has the design. `volumes` decides which copy of a volume is the current one.
 
-pub mod groups;
 mod exclusions;
+pub mod groups;
 mod inherited;
 mod members;
 mod missing;
