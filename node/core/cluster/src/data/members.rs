@@ -7,7 +7,7 @@ use crate::draft::Draft;
 use crate::task::occupies;
 use crate::volumes::{self, records};
 use shoal_api_types::event::STACK;
-use shoal_api_types::labels::{DATA, ServiceOptions};
+use shoal_api_types::labels::{BACKUP, DATA, ServiceOptions};
 use shoal_api_types::swarm::ModeKind;
 use shoal_node_core_host::data::repository;
 use shoal_raft_objects::{
@@ -82,6 +82,13 @@ fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTree
     let replaced =
         old.or_else(|| predecessor(state, copy, spec, new.as_ref()?).filter(|old| is_removed(old)));
     let replaced = replaced.map(|old| old.service.clone());
+    if let Some(new) = new
+        .as_ref()
+        .filter(|new| old.is_some_and(|old| old.policy != new.policy))
+    {
+        copy.members
+            .retain(|member| !is_removed(member) || !outdates(new, member));
+    }
     let mut removed = 0;
     copy.members.retain(|member| {
         removed += usize::from(is_removed(member));
@@ -89,6 +96,13 @@ fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTree
     });
     copy.members.extend(new);
     copy.members.sort_by(|a, b| a.service.cmp(&b.service));
+}
+
+/// A service's former name must not bring its earlier policy back. Backups that the set inherits from it stay.
+fn outdates(changed: &DataMember, removed: &DataMember) -> bool {
+    (&changed.stack, &changed.path, &changed.program, changed.writes)
+        == (&removed.stack, &removed.path, &removed.program, removed.writes)
+        && (changed.policy.contains_key(BACKUP) || !removed.policy.contains_key(BACKUP))
 }
 
 /// `None` if `spec` does not give the copy to these replicas.
@@ -122,14 +136,16 @@ fn predecessor<'a>(
     spec: &ServiceSpec,
     new: &DataMember,
 ) -> Option<&'a DataMember> {
-    let has_ended = |old: &DataMember| {
+    let gives_way = |old: &DataMember| {
         state.service_named(&old.service).is_none_or(|service| {
             old.path == new.path
-                && (service.stopped || service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 }))
+                && (service.stopped
+                    || service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 })
+                    || volumes::is_copy(&service.spec, spec))
         })
     };
     let all = copy.members.iter().filter(|_| new.writes && !spec.mode.is_job());
-    all.filter(|old| old.writes && old.stack == new.stack && has_ended(old))
+    all.filter(|old| old.writes && old.stack == new.stack && gives_way(old))
         .max_by_key(|old| (!old.policy.is_empty(), old.path == new.path))
 }
 

@@ -22,8 +22,8 @@ mod tests;
 mod writers;
 
 pub(crate) use copies::is_external;
-pub(crate) use guard::rollback_obstacle;
 pub use guard::{Guard, Sharing, successors, undeclared_sharing};
+pub(crate) use guard::{is_copy, rollback_obstacle};
 pub use names::is_local;
 pub(crate) use names::{VolumeName, sources};
 pub(crate) use placement::{

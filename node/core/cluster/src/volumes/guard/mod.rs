@@ -10,6 +10,7 @@ mod servers;
 
 pub use images::successors;
 pub(crate) use leaving::rollback_obstacle;
+pub(crate) use servers::is_copy;
 pub use servers::{Sharing, undeclared_sharing};
 
 use super::records;

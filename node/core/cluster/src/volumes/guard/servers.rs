@@ -4,7 +4,7 @@ use super::mounts::{self, Placed, is_same_program, locate, stack};
 use super::{Evidence, Risk, node_name};
 use crate::constraint;
 use crate::task::is_wanted;
-use crate::volumes::{Affinity, is_local, records};
+use crate::volumes::{Affinity, is_local, records, restore_hold};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{ServiceOptions, Shared, VOLUME_SHARED};
 use shoal_api_types::mount::Mount;
@@ -54,14 +54,18 @@ fn is_same_stack(a: &ServiceSpec, b: &ServiceSpec) -> bool {
 
 /// `docker stack deploy` does not tell which services are in its file. An exact copy of an older one is taken for its new name.
 fn is_renamed(old: &Service, new: &ServiceSpec, wall: Time) -> bool {
-    let [a, b] = [&old.spec, new].map(|spec| {
+    !ServiceOptions::of(&new.labels).compose
+        && (ServiceOptions::of(&old.spec.labels).compose || wall.since(old.meta.created_at) > DEPLOY_TIME)
+        && is_copy(&old.spec, new)
+}
+
+/// Whether both run the same command, and do not declare that they share data.
+pub(crate) fn is_copy(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let [a, b] = [old, new].map(|spec| {
         let container = spec.task_template.container_spec.as_ref();
         container.map(|own| (&own.command, &own.args, &own.env))
     });
-    !ServiceOptions::of(&new.labels).compose
-        && (ServiceOptions::of(&old.spec.labels).compose || wall.since(old.meta.created_at) > DEPLOY_TIME)
-        && is_same_program(&old.spec, new)
-        && a == b
+    a == b && is_same_program(old, new) && !is_declared(old, new)
 }
 
 pub(super) fn risks<'a>(
@@ -81,10 +85,11 @@ pub(super) fn risks<'a>(
         }
         let owners = state.services().iter().filter(|owner| {
             let spec = &owner.spec;
-            is_guarded(&spec.labels)
-                && spec.name != new.name
+            let is_exclusive = is_guarded(&spec.labels)
                 && (!is_same_stack(spec, new) || (old.is_none() && is_renamed(owner, new, wall)))
-                && !is_declared(spec, new)
+                && !is_declared(spec, new);
+            (is_exclusive || owner.restoring.is_some())
+                && spec.name != new.name
                 && !pruned.contains(&spec.name)
         });
         for owner in owners {
@@ -110,7 +115,8 @@ fn against(state: &State, owner: &Service, old: Option<&ServiceSpec>, new: &Serv
                 || mount.source.contains("{{")
         };
         // Its next task waits for the volume.
-        let yields = options.affinity == Affinity::Strict && is_local(mount) && is_idle();
+        let yields =
+            options.affinity == Affinity::Strict && is_local(mount) && is_idle() && owner.restoring.is_none();
         if !written(new).any(may_meet) {
             continue;
         }
@@ -143,12 +149,15 @@ fn against(state: &State, owner: &Service, old: Option<&ServiceSpec>, new: &Serv
                     false if options.is_shared_path(data.as_str()) => continue,
                     false => Evidence::LocalFiles,
                 };
-                let message = format!(
-                    "service {} writes to {data} on {}, and a second server may corrupt it: use other data, mount it read-only \
-                     or remove that service; if they can share it, set the service label {VOLUME_SHARED}=true",
-                    owner.spec.name,
-                    node.display_name()
-                );
+                let message = match restore_hold::check_free(owner) {
+                    Err(why) => format!("service {} has {data}, and {why}", owner.spec.name),
+                    Ok(()) => format!(
+                        "service {} writes to {data} on {}, and a second server may corrupt it: use other data, mount it read-only \
+                         or remove that service; if they can share it, set the service label {VOLUME_SHARED}=true",
+                        owner.spec.name,
+                        node.display_name()
+                    ),
+                };
                 all.push(Risk {
                     subject: data.to_string(),
                     data,
