@@ -3,7 +3,7 @@
 use super::placement::is_ruled_out;
 use super::{Replica, VolumeName, records};
 use crate::task::{by_age, is_lost, occupies};
-use shoal_raft_objects::{CopyState, NodeId, TaskState, Volume, VolumeStorage};
+use shoal_raft_objects::{CopyState, DataMember, NodeId, TaskState, Volume, VolumeStorage};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -106,11 +106,9 @@ impl<'a> Replica<'a> {
             };
         };
         let record = records::get(state, &name.at(state, last), last);
-        let is_valid = record.is_none_or(|record| {
-            matches!(
-                record.state,
-                CopyState::Current | CopyState::Found | CopyState::Reserved
-            )
+        let is_valid = record.is_none_or(|record| match record.state {
+            CopyState::Found => !self.has_moved(name),
+            other => matches!(other, CopyState::Current | CopyState::Reserved),
         });
         if is_shared_storage(state, name, last) {
             let all = copies(state, name);
@@ -122,6 +120,17 @@ impl<'a> Replica<'a> {
             Place::Among(mut nodes) if nodes.len() == 1 => Place::Known(nodes.remove(0)),
             other => other,
         }
+    }
+
+    /// A job or a stopped replica moves without a new task, and another copy may later appear where it last ran.
+    pub(super) fn has_moved(&self, name: &VolumeName) -> bool {
+        let is_own = |member: &DataMember| {
+            member.service == self.task.service.name && member.slots.contains(&self.task.slot)
+        };
+        self.is_strict()
+            && copies(self.state, name)
+                .iter()
+                .any(|copy| copy.state == CopyState::Current && copy.members.iter().any(is_own))
     }
 
     /// Each node names the anonymous volumes of its last task of a replica, so of new names the newest task's are right.

@@ -218,7 +218,7 @@ impl Replica<'_> {
             !name.generated || container.is_some_and(|status| status.generated_volumes.contains(&text));
         let to = match get(state, &text, &task.node_id).map(|record| record.state) {
             _ if is_shared_storage(state, name, &task.node_id) => return None,
-            Some(Found) if is_empty && !occupies(task) => return None,
+            Some(Found) if !occupies(task) && (is_empty || self.has_moved(name)) => return None,
             Some(Current | Found) if has_run => Current,
             Some(Reserved) if may_have_run => Current,
             None if has_run && is_sure => Current,

@@ -34,6 +34,7 @@ pub fn check(before: &State, after: &State) -> Verdict {
             && node.id != new.node_id
             && !node.holds_volume(&name, VolumeStorage::External)
             && !is_given_up(before, &name, node)
+            && !is_replaced(before, &name, node, new)
             && !is_released(after, new, node)
         {
             return Err(format!(
@@ -68,4 +69,10 @@ fn is_released(state: &State, task: &Task, node: &Node) -> bool {
         Some("strict") => false,
         _ => node.spec.availability == Availability::Drain || !constraint::satisfies(node, &task.spec),
     }
+}
+
+/// The node has only a copy that no task has used, and the task goes to the current one.
+fn is_replaced(state: &State, name: &str, node: &Node, task: &Task) -> bool {
+    let found = [&node.id, &task.node_id].map(|id| records::get(state, name, id).map(|copy| copy.state));
+    found == [Some(CopyState::Found), Some(CopyState::Current)]
 }

@@ -402,3 +402,19 @@ fn an_expired_task_that_never_reported_its_start_keeps_its_volume() {
     let steps = [(Step::Deploy(Tool::Shoal), 0), (Step::Cut(1), 16_730)];
     play(988, &file, &steps).unwrap_or_else(|story| panic!("{story}"));
 }
+
+#[test]
+fn a_renamed_service_keeps_its_backups_and_stays_off_a_restore() {
+    for outcome in [256, 308, 341, 541, 746]
+        .into_iter()
+        .flat_map(|seed| play_all(seed..seed + 1).into_values())
+    {
+        outcome.unwrap_or_else(|story| panic!("{story}"));
+    }
+}
+
+#[test]
+fn a_job_ignores_an_old_copy_on_the_node_that_its_group_has_left() {
+    let (file, steps) = generate(&mut Dice::new(752));
+    play(752, &file, &steps).unwrap_or_else(|story| panic!("{story}"));
+}
