@@ -6,7 +6,7 @@
 //! host        the engine, the disk and the daemon's process     containers  cAdvisor's metrics; details, slow: the costly ones
 //! history     a sample every 10 s while any container runs      targets     the nodes, for Prometheus
 //! ```
-//! It only reads, and stores nothing on disk. Other crates count into `node/monitoring/metrics`, and `node/cluster/membership` adds the
+//! It only reads, and stores nothing on disk. Other crates count into `node/drivers/metrics`, and `node/cluster/membership` adds the
 //! cluster's figures. `api/http` merges the status and the history of several nodes. Opened by `node/daemon`.
 
 mod backups;
