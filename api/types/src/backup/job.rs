@@ -99,6 +99,15 @@ pub struct BackupJob {
     pub dump: Option<DumpCommand>,
     /// The dump is saved with the files, and not alone.
     pub adds_dump: bool,
+    /// The files are not due, so nothing is saved if the dump fails.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_dump: bool,
+    /// The host paths from which the dump may come, and whose files are not saved.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dumped_paths: Vec<String>,
+    /// The host paths are accepted with the disks that they have now.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub reset: bool,
     pub max_freeze_ms: u64,
     /// Those that the volumes must have reached.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -134,6 +143,9 @@ pub struct JobReport {
     pub sizes: BTreeMap<String, super::SavedSize>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unsaved: Vec<super::UnsavedPath>,
+    /// Why the snapshot has only the files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dump_failure: Option<JobError>,
     /// Of the volumes that were backed up.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub counts: crate::transfer::BackupCounts,

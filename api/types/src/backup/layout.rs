@@ -10,6 +10,8 @@
 
 use super::StoredSnapshot;
 
+/// Among what a snapshot [lacks](StoredSnapshot::lacks).
+pub const LACKED_DUMP: &str = "the dump";
 const FOLDER_TAG: &str = "folder=";
 const LACKS_TAG: &str = "lacks=";
 const RUN_TAG: &str = "run=";
@@ -62,6 +64,11 @@ impl StoredSnapshot {
     /// Describes the data of its source that it does not have.
     pub fn lacks(&self) -> Vec<String> {
         self.values(LACKS_TAG).map(unescape).collect()
+    }
+
+    /// Whether it should have a dump beside its files, and has none.
+    pub fn lacks_dump(&self) -> bool {
+        self.lacks().iter().any(|what| what == LACKED_DUMP)
     }
 
     /// The name that it shares with the other snapshots of its stack. Those of 0.4.0 have none.

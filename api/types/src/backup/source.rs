@@ -21,7 +21,8 @@ pub enum SourceKind {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Source {
-    /// `SERVICE.SLOT`, a container's name or `cluster`, with `@NODE` if that is taken. Also the host of its snapshots.
+    /// `SERVICE.SLOT`, `SERVICE.HOST` for a global service, a container's name or `cluster`, with `@NODE` if that is taken.
+    /// Also the host of its snapshots.
     pub name: String,
     pub target: String,
     /// The path below the target's URL.
@@ -65,6 +66,12 @@ impl Source {
     pub fn unsaved(&self) -> impl Iterator<Item = &UnsavedPath> {
         let all = self.last.iter().flat_map(|last| &last.unsaved);
         all.filter(|one| self.subject.folders.contains(&one.path))
+    }
+
+    /// Whether its last backup has only the files, although it should have a dump too.
+    pub fn lacks_dump(&self) -> bool {
+        let lacks = |last: &GoodBackup| !last.sizes.is_empty() && !last.sizes.contains_key(DUMP_ITEM);
+        self.subject.adds_dump && self.last.as_ref().is_some_and(lacks)
     }
 
     /// Describes the data that it leaves out, apart from what is excluded.
@@ -154,6 +161,13 @@ pub struct Subject {
     pub keep: String,
 }
 
+impl Subject {
+    /// Whether it is one node's data of a global service.
+    pub fn is_global(&self) -> bool {
+        self.kind == SourceKind::Service && self.slot == 0
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GoodBackup {
@@ -173,6 +187,9 @@ pub struct GoodBackup {
     pub sizes: BTreeMap<String, SavedSize>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unsaved: Vec<UnsavedPath>,
+    /// If it lacks its dump, the size of the last one that was saved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_dump: Option<SavedSize>,
 }
 
 /// Stands for the dump among the names of volumes.

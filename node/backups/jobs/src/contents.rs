@@ -25,10 +25,13 @@ pub(crate) fn leave_out(job: &mut BackupJob, report: &mut JobReport, path: Strin
     report.unsaved.push(UnsavedPath { path, message });
 }
 
-/// Drops the new paths that hold no data or cannot be opened, and begins the report. Blocks.
-pub(crate) fn select(table: &VolumeTable, mut job: BackupJob) -> Result<(BackupJob, JobReport)> {
-    check_disks(table, &job)?;
-    let (paths, mut report) = (new_paths(&job), JobReport::default());
+/// Drops the new paths that hold no data or cannot be opened, and reports them. Blocks.
+pub(crate) fn select(
+    table: &VolumeTable,
+    mut job: BackupJob,
+    mut report: JobReport,
+) -> Result<(BackupJob, JobReport)> {
+    let paths = new_paths(&job);
     for path in &paths {
         let why = match table.open_folder(path) {
             Ok(Some(_)) => continue,
@@ -51,25 +54,6 @@ pub(crate) fn select(table: &VolumeTable, mut job: BackupJob) -> Result<(BackupJ
         return Err(JobError::new(FailureKind::Config, why));
     }
     Ok((job, report))
-}
-
-/// A plain container also starts without its disk, and fills the mount point.
-fn check_disks(table: &VolumeTable, job: &BackupJob) -> Result<()> {
-    for (path, previous) in &job.volumes {
-        // After `--reset`, the substitute is the previous folder.
-        if path.starts_with('/')
-            && table.is_substitute(path)
-            && let (Some(previous), Ok(Some(now))) = (previous, table.open_folder(path))
-            && now.metadata.is_dir()
-            && now.identity().id != previous.id
-        {
-            let why = format!(
-                "host path {path} is not the folder that was backed up (check that its disk is mounted)"
-            );
-            return Err(JobError::new(FailureKind::Discontinued, why));
-        }
-    }
-    Ok(())
 }
 
 /// A socket, a device, or a link into the system.

@@ -24,6 +24,8 @@ const SCRIPT: &str = r#"if (set -o pipefail) 2>/dev/null; then set sh -o pipefai
 const MARKER: &str = "shoal-dump-end-7c1f0b94e35a4d268f60";
 /// Some tools first write a file, and print it at the end.
 const SILENCE_MAX: Duration = Duration::from_secs(30 * 60);
+/// A dump that never ends must leave time for the files, within the limit of the whole backup.
+const SPOOLING_HOURS_MAX: u64 = 24;
 const FRAME_BYTES_MAX: usize = 16 << 20;
 const STDERR_BYTES_MAX: usize = 600;
 
@@ -41,6 +43,7 @@ impl Jobs {
         dump: &DumpCommand,
     ) -> Result<JobReport> {
         let identities = self.continued_identities(job).await?;
+        self.check_dumped_disks(job).await?;
         let description = Description {
             host: job.host.clone(),
             tags: job.tags.clone(),
@@ -59,7 +62,15 @@ impl Jobs {
     }
 
     /// restic cannot read both a stream and files into one snapshot.
-    pub(crate) async fn spool_dump(&self, dump: &DumpCommand) -> Result<SpooledDump> {
+    pub(crate) async fn spool_dump(&self, job: &BackupJob, dump: &DumpCommand) -> Result<SpooledDump> {
+        self.check_dumped_disks(job).await?;
+        let limit = Duration::from_secs(SPOOLING_HOURS_MAX * 3600);
+        let late = |_| Err(failure(format!("did not end within {SPOOLING_HOURS_MAX} hours")));
+        let spooled = tokio::time::timeout(limit, self.write_dump(dump)).await;
+        spooled.unwrap_or_else(late)
+    }
+
+    async fn write_dump(&self, dump: &DumpCommand) -> Result<SpooledDump> {
         const ATTEMPT: &str = "store the dump in the data root";
         let table = self.engine.volumes.table().clone();
         let stage = move || {

@@ -6,6 +6,7 @@
 mod cluster;
 mod contents;
 mod counts;
+mod disks;
 mod dump;
 mod error;
 mod jobs;

@@ -7,8 +7,8 @@ use crate::upload::{Captured, NotCaptured};
 use crate::{Jobs, contents};
 use shoal_api_backend::{self as backend, Containers, ListContainers};
 use shoal_api_types::backup::{
-    BackupJob, DUMP_ITEM, FailureKind, JobError, JobReport, Repository, SavedSize, dump_entry, folder_tag,
-    snapshot_entry,
+    BackupJob, DUMP_ITEM, FailureKind, JobError, JobReport, LACKED_DUMP, Repository, SavedSize, dump_entry,
+    folder_tag, lacks_tag, snapshot_entry,
 };
 use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::labels::{MAX_FREEZE_DEFAULT, MAX_FREEZE_FIXED};
@@ -84,9 +84,10 @@ impl Jobs {
         results
     }
 
-    async fn begin_backup(&self, repository: &Repository, job: BackupJob) -> Result<Begun> {
-        let table = self.engine.volumes.table().clone();
-        let (job, report) = blocking(move || contents::select(&table, job)).await?;
+    async fn begin_backup(&self, repository: &Repository, mut job: BackupJob) -> Result<Begun> {
+        let (table, mut report) = (self.engine.volumes.table().clone(), JobReport::default());
+        self.check_disks(&mut job, &mut report).await?;
+        let (mut job, mut report) = blocking(move || contents::select(&table, job, report)).await?;
         self.check_not_reverted(&job).await?;
         let session = self.session(repository).await?;
         // No service is frozen or dumped for a target that is down.
@@ -99,7 +100,17 @@ impl Jobs {
                     ..saved
                 })));
             }
-            Some(dump) => Some(self.spool_dump(dump).await?),
+            Some(dump) => match self.spool_dump(&job, dump).await {
+                Ok(spooled) => Some(spooled),
+                Err(error) if job.needs_dump => return Err(error),
+                // A broken command must not cost the files their backups.
+                Err(error) => {
+                    job.dump = None;
+                    job.tags.push(lacks_tag(LACKED_DUMP));
+                    report.dump_failure = Some(error);
+                    None
+                }
+            },
             None => None,
         };
         Ok(Begun::Ready(Box::new(Part {

@@ -15,7 +15,7 @@ use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same, share_repository};
 use shoal_node_core_backup::target::repository;
 use shoal_node_core_backup::wanted::Wanted;
-use shoal_node_core_backup::{approval, runs};
+use shoal_node_core_backup::{approval, runs, timing};
 use shoal_node_core_cluster::keys::Key;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::time::{Duration, Instant};
@@ -29,6 +29,8 @@ pub(crate) struct Run<'a> {
     pub name: &'a str,
     /// The sources whose changed data is accepted.
     pub reset: &'a [Source],
+    /// No user has asked for it.
+    pub is_scheduled: bool,
     pub progress: &'a Progress,
 }
 
@@ -78,6 +80,7 @@ impl Scheduler {
             Run {
                 name: &name,
                 reset,
+                is_scheduled: false,
                 progress,
             },
         )
@@ -135,20 +138,29 @@ impl Scheduler {
                 .unwrap_or_else(|error| vec![Err(error); parts.len()]);
             let mut reports = reports.into_iter();
             for (index, part) in indices.into_iter().zip(parts) {
-                results[index] = match reports.next().unwrap_or_else(|| Ok(JobReport::default())) {
+                let recorded = match reports.next().unwrap_or_else(|| Ok(JobReport::default())) {
                     Ok(report) => self.record_backup(&part, report, (time, began), run).await,
                     Err(error) => self.fail(&part.source, error).await,
                 };
-                saved.push((index, part));
+                results[index] = match recorded {
+                    Ok(dump_failure) => {
+                        saved.push((index, part));
+                        let error = dump_failure.map(|error| error.context("only its files were saved"));
+                        error.map(api_error).map_or(Ok(()), Err)
+                    }
+                    Err(error) => Err(error),
+                };
             }
         }
         drop(uploading);
         self.turns.reads_ended(batch).await;
         for (index, part) in saved {
-            if results[index].is_ok() && part.source.last.is_some() {
-                results[index] = self
+            if part.source.last.is_some()
+                && let Err(error) = self
                     .maintain(&part.source, part.wanted.keep, part.reset, run.progress)
-                    .await;
+                    .await
+            {
+                results[index] = Err(error);
             }
         }
         Ok(results)
@@ -178,6 +190,11 @@ impl Scheduler {
         match self.backup_job(target, &source, &wanted, &catalog, reset).await {
             Ok((repository, mut job)) => {
                 job.tags.push(run_tag(run.name));
+                job.reset = reset;
+                job.needs_dump = run.is_scheduled && timing::retries_dump(&source, now());
+                if let Some(error) = wanted.dump_failure().filter(|_| job.needs_dump) {
+                    return self.fail(&source, error).await;
+                }
                 Ok(Prepared {
                     source,
                     wanted,
@@ -270,13 +287,14 @@ impl Scheduler {
         })
     }
 
+    /// Returns why the snapshot lacks its dump, if that is a failure.
     async fn record_backup(
         &self,
         part: &Prepared,
         report: JobReport,
         (time, began): (Timestamp, Instant),
         run: Run<'_>,
-    ) -> Result<()> {
+    ) -> Result<Option<JobError>> {
         let source = &part.source;
         let Some(snapshot) = report.snapshots.last().filter(|snapshot| snapshot.complete) else {
             let error = JobError::new(FailureKind::Other, "the node reported no complete snapshot");
@@ -285,10 +303,15 @@ impl Scheduler {
         let good = GoodBackup {
             time,
             duration_ms: began.elapsed().as_millis() as u64,
-            ..records::reported(&source.subject, snapshot, &report)
+            ..records::reported(source, snapshot, &report)
         };
+        let dump_failure = report.dump_failure.clone().or_else(|| part.wanted.dump_failure());
+        let dump_failure = dump_failure.map(|error| explain_failure(source, error));
         let record = |all: &mut Vec<BackupSource>| {
             records::succeeded(all, source, &good, &records::identities(&report), now());
+            if let Some(error) = &dump_failure {
+                records::lacked_dump(all, source, error, now());
+            }
             Ok(())
         };
         self.swarm.change(&record).await?;
@@ -319,7 +342,13 @@ impl Scheduler {
             });
         }
         if source.subject.adds_dump && !snapshot.dump {
-            say("WARNING: it is not running, so the snapshot has its files but no dump".into());
+            let why = match dump_failure {
+                Some(_) => "the dump has failed",
+                None => "it is not running",
+            };
+            say(format!(
+                "WARNING: {why}, so the snapshot has its files but no dump"
+            ));
         }
         if let Some(why) = &report.own_point {
             tracing::warn!(
@@ -332,22 +361,28 @@ impl Scheduler {
             ));
         }
         part.wanted.notes.iter().cloned().for_each(say);
-        Ok(())
+        Ok(dump_failure)
     }
 
-    async fn fail<T>(&self, source: &Source, mut error: JobError) -> Result<T> {
-        if error.kind == FailureKind::Discontinued && !error.message.contains("--reset") {
-            error.message += &format!(
-                ": restore the data with `shoal data restore {0}`, or accept the change with `shoal backup run --reset {0}`",
-                source.name
-            );
-        }
-        // The message may quote a dump command's output.
-        tracing::warn!(source = source.name, to = source.target, cause = ?error.kind, "a backup failed; see \"shoal backup ls\"");
+    async fn fail<T>(&self, source: &Source, error: JobError) -> Result<T> {
+        let error = explain_failure(source, error);
         self.update(source, is_same, |stored| {
             records::attempted(&mut stored.failure, Some(&error), now())
         })
         .await?;
         Err(api_error(error))
     }
+}
+
+/// Logs the failure, and adds its remedy.
+fn explain_failure(source: &Source, mut error: JobError) -> JobError {
+    if error.kind == FailureKind::Discontinued && !error.message.contains("--reset") {
+        error.message += &format!(
+            ": restore the data with `shoal data restore {0}`, or accept the change with `shoal backup run --reset {0}`",
+            source.name
+        );
+    }
+    // The message may quote a dump command's output.
+    tracing::warn!(source = source.name, to = source.target, cause = ?error.kind, "a backup failed; see \"shoal backup ls\"");
+    error
 }

@@ -46,6 +46,7 @@ impl Scheduler {
             let run = Run {
                 name: &name,
                 reset,
+                is_scheduled: false,
                 progress,
             };
             let data: Vec<_> = selected
@@ -55,7 +56,9 @@ impl Scheduler {
                 .collect();
             let mut results = this.run_requested(data, run).await?;
             // The state comes last, so that its catalog has these backups.
-            if selected.iter().any(is_state) || results.iter().any(|(_, result)| result.is_ok()) {
+            let stored = this.stored_sources().await?;
+            let is_saved = |old: &Source| stored.iter().any(|new| is_same(old, new) && old.last != new.last);
+            if selected.iter().any(|source| is_state(source) || is_saved(source)) {
                 results.extend(this.run_all(all, run).await);
             }
             progress.conclude("back up", results)?;

@@ -104,6 +104,7 @@ impl Scheduler {
             Run {
                 name: &name,
                 reset: &[],
+                is_scheduled: true,
                 progress,
             },
         )

@@ -64,6 +64,7 @@ impl Scheduler {
         let run = Run {
             name: &name,
             reset: &[],
+            is_scheduled: false,
             progress: &progress,
         };
         // Failures are logged and stored.

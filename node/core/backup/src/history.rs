@@ -163,15 +163,26 @@ fn pairs<'a>(
     new: &'a GoodBackup,
 ) -> impl Iterator<Item = (Option<&'a str>, SavedSize, SavedSize)> {
     // One file is the manifest.
-    let whole = |backup: &GoodBackup| SavedSize {
-        bytes: backup.bytes,
-        files: backup.files.saturating_sub(1),
+    let whole = |backup: &GoodBackup| {
+        // A dump that has failed is no loss of data.
+        let dump = backup.former_dump.unwrap_or_default();
+        SavedSize {
+            bytes: backup.bytes.saturating_add(dump.bytes),
+            files: backup.files.saturating_sub(1).saturating_add(dump.files),
+        }
     };
-    let parts = old
-        .sizes
-        .iter()
-        .filter_map(|(name, size)| Some((Some(name.as_str()), *size, *new.sizes.get(name)?)));
+    let former = old.former_dump.map(|size| (DUMP_ITEM, size));
+    let parts = old.sizes.iter().map(|(name, size)| (name.as_str(), *size));
+    let parts = parts
+        .chain(former)
+        .filter_map(|(name, size)| Some((Some(name), size, *new.sizes.get(name)?)));
     parts.chain([(None, whole(old), whole(new))])
+}
+
+/// The size of the source's last dump, with which the next one is compared.
+pub(crate) fn dump_size(source: &Source) -> Option<SavedSize> {
+    let last = source.last.as_ref()?;
+    last.sizes.get(DUMP_ITEM).copied().or(last.former_dump)
 }
 
 fn has_shrunk(old: &GoodBackup, new: &GoodBackup) -> bool {

@@ -224,7 +224,8 @@ pub fn share_data(a: &Source, b: &Source) -> bool {
     let (x, y) = (&a.subject, &b.subject);
     let is_group = x.node_id == y.node_id && x.members.contains(&y.owner) && y.members.contains(&x.owner);
     let is_renamed = !(is_live(a) && is_live(b))
-        && (x.node_id == y.node_id || (x.kind == SourceKind::Service && x.stack == y.stack))
+        && (x.node_id == y.node_id
+            || (x.kind == SourceKind::Service && !x.is_global() && x.stack == y.stack))
         && contents(x).any(|name| contents(y).any(|other| other == name));
     (a.name == b.name && a.repository == b.repository)
         || (x.kind == y.kind && x.slot == y.slot && (is_group || is_renamed))
@@ -286,7 +287,8 @@ pub fn backup_of(snapshot: &StoredSnapshot) -> GoodBackup {
 }
 
 /// A node's report is stored only as far as it is about the subject's data.
-pub fn reported(subject: &Subject, snapshot: &StoredSnapshot, report: &JobReport) -> GoodBackup {
+pub fn reported(source: &Source, snapshot: &StoredSnapshot, report: &JobReport) -> GoodBackup {
+    let subject = &source.subject;
     let names = contents(subject).map(String::as_str).chain([DUMP_ITEM]);
     let unsaved = |path: &String| {
         let message = &report.unsaved.iter().find(|one| one.path == *path)?.message;
@@ -306,6 +308,7 @@ pub fn reported(subject: &Subject, snapshot: &StoredSnapshot, report: &JobReport
             .filter_map(|name| Some((name.to_owned(), *report.sizes.get(name)?)))
             .collect(),
         unsaved: subject.folders.iter().filter_map(unsaved).collect(),
+        former_dump: history::dump_size(source).filter(|_| snapshot.lacks_dump()),
         ..backup_of(snapshot)
     }
 }
@@ -369,6 +372,14 @@ pub fn succeeded(
                 .any(|(name, id)| of.identities.get(name) != Some(id));
             request_refresh(source, of.last.is_none() || has_new, now);
         }
+    }
+}
+
+/// Follows [`succeeded`] for a backup whose dump has failed. `of` is the source from before that backup.
+pub fn lacked_dump(all: &mut [BackupSource], of: &Source, error: &JobError, now: Timestamp) {
+    for BackupSource { source, .. } in all.iter_mut().filter(|record| is_same(&record.source, of)) {
+        source.failure.clone_from(&of.failure);
+        attempted(&mut source.failure, Some(error), now);
     }
 }
 

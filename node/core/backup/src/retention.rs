@@ -27,10 +27,15 @@ pub fn expired(source: &Source, keep: Retention, all: &[StoredSnapshot]) -> Vec<
     let good: Vec<_> = own.iter().copied().filter(|snapshot| snapshot.complete).collect();
 
     let mut kept = BTreeSet::from([&last.id]);
-    kept.extend(by_rules(keep, &source.subject.timezone, &good));
-    for held in &source.held {
-        let (policy, counted) = (&held.policy, as_scheduled(held, &good));
-        kept.extend(by_rules(keep_of(policy), &policy.timezone, &counted));
+    // Snapshots without their dump must not take the place of those that have one.
+    let mut whole = good.clone();
+    whole.retain(|snapshot| !snapshot.lacks_dump());
+    for series in [&good, &whole] {
+        kept.extend(by_rules(keep, &source.subject.timezone, series));
+        for held in &source.held {
+            let (policy, counted) = (&held.policy, as_scheduled(held, series));
+            kept.extend(by_rules(keep_of(policy), &policy.timezone, &counted));
+        }
     }
     for before in &source.shrunk {
         let older = good

@@ -9,7 +9,7 @@ use crate::sets::{Owner, Set, below, describe};
 use crate::target;
 use crate::wanted::Wanted;
 use shoal_api_types::backup::{Source, SourceKind, Subject};
-use shoal_api_types::labels::{BACKUP, BACKUP_EXCLUDE, MAX_FREEZE, backup_targets, saves_all};
+use shoal_api_types::labels::{BACKUP, BACKUP_DUMP, BACKUP_EXCLUDE, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, MAX_FREEZE, backup_targets, saves_all};
 use shoal_raft_objects::BackupTarget;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,7 +81,12 @@ impl Scope {
                         .get(MAX_FREEZE)
                         .map(|value| (MAX_FREEZE.into(), value.clone())),
                 );
-                let wanted = self.one(set, owner, &target.name, &labels);
+                let mut wanted = self.one(set, owner, &target.name, &labels);
+                let ignored = [BACKUP_SCHEDULE, BACKUP_TIMEZONE, BACKUP_KEEP, BACKUP_DUMP].into_iter();
+                let ignored = ignored.filter(|key| owner.labels.contains_key(*key));
+                wanted.notes.extend(ignored.map(|key| {
+                    format!("WARNING: {key} has no effect without the label {BACKUP}={}", target.name)
+                }));
                 candidates.push((self.series(&wanted), set, owner, wanted));
             }
         }
@@ -167,6 +172,12 @@ impl Scope {
             subject.excluded.sort();
             subject.excluded.dedup();
         }
+        // With a dump alone, an excluded folder is not the database's. With the files, it usually is.
+        let is_dumped = |path: &&String| match subject.excluded.contains(*path) {
+            true => subject.adds_dump,
+            false => subject.dump,
+        };
+        wanted.dumped_paths = set.folders.iter().filter(is_dumped).cloned().collect();
         wanted
     }
 
@@ -210,6 +221,6 @@ fn name_omissions(set: &Set, mut wanted: Wanted, all: &[&Subject]) -> Wanted {
     let unmatched = unmatched.map(|path| {
         format!("WARNING: {BACKUP_EXCLUDE} has no effect on {path}: it is in no volume or host folder")
     });
-    wanted.notes = replaced.chain(set.exclusions()).chain(unmatched).collect();
+    wanted.notes.extend(replaced.chain(set.exclusions()).chain(unmatched));
     wanted
 }

@@ -1,15 +1,13 @@
 //! The data sets of services.
 
-use crate::sets::{Mount, Owner, Set, below, subpaths};
+use crate::sets::{Mount, Owner, Set, subpaths};
 use shoal_api_types::backup::{SourceKind, Subject};
 use shoal_api_types::event::STACK;
-use shoal_api_types::labels::{ServiceOptions, excluded_paths};
-use shoal_api_types::mount::MountType;
 use shoal_node_core_cluster::data::{self, DataPolicy, DataSet};
-use shoal_node_core_cluster::volumes::data_folder;
 use shoal_node_core_cluster::volumes::restore::Restore;
-use shoal_raft_objects::{ServiceSpec, Task, TaskState};
+use shoal_raft_objects::{Task, TaskState};
 use shoal_raft_store::State;
+use std::sync::Arc;
 
 /// Those that an existing service has.
 pub fn sets(state: &State) -> Vec<Set> {
@@ -62,29 +60,16 @@ pub fn set(state: &State, data: &DataSet) -> Set {
     set
 }
 
-/// The volumes and host folders that a global service writes and does not exclude. They have no records, and so no sets.
-pub fn global_data(spec: &ServiceSpec) -> Vec<String> {
-    if spec.mode.global.is_none() {
-        return Vec::new();
-    }
-    let options = ServiceOptions::of(&spec.labels);
-    let is_excluded = |path: &str| excluded_paths(&spec.labels).any(|top| below(path, top).is_some());
-    let mounts = spec.task_template.mounts();
-    let valued = mounts.filter(|mount| !mount.read_only && !is_excluded(&mount.target));
-    let names = valued.filter_map(|mount| match (&mount.kind, mount.source.as_str()) {
-        (MountType::Volume, "") => Some(format!("(anonymous at {})", mount.target)),
-        (MountType::Volume, name) => Some(name.to_owned()),
-        _ => data_folder(mount, &options).map(str::to_owned),
-    });
-    names.collect()
-}
-
 fn running<'a>(state: &'a State, data: &DataSet, policy: &DataPolicy) -> Option<&'a Task> {
     let service = state.service_named(&policy.service)?;
-    let mut tasks = state.tasks_of_slot(&service.id, policy.slot).map(|task| &**task);
-    tasks.find(|task| {
-        task.status.state == TaskState::Running && data.node.as_ref().is_none_or(|node| *node == task.node_id)
-    })
+    let is_own = |task: &&Arc<Task>| {
+        task.status.state == TaskState::Running && (&task.service_id, task.slot) == (&service.id, policy.slot)
+    };
+    let found = match &data.node {
+        Some(node) => state.tasks_of_node(node).find(is_own),
+        None => state.tasks_of_slot(&service.id, policy.slot).find(is_own),
+    };
+    found.map(|task| &**task)
 }
 
 fn owner(state: &State, data: &DataSet, policy: &DataPolicy) -> Owner {
@@ -97,12 +82,17 @@ fn owner(state: &State, data: &DataSet, policy: &DataPolicy) -> Owner {
         writes: mount.writes,
     });
     let former = policy.removed.then_some(&data.stack);
+    // The nodes of a global service do not wait for each other, and cannot read each other's backups.
+    let (source, repository) = match data.host.is_empty() {
+        true => (format!("{name}.{}", policy.slot), format!("services/{name}")),
+        false => (data.name(), format!("services/{}", data.name())),
+    };
     Owner {
         name: name.clone(),
         slot: policy.slot,
         stack: policy.labels.get(STACK).or(former).cloned().unwrap_or_default(),
-        source: format!("{name}.{}", policy.slot),
-        repository: format!("services/{name}"),
+        source,
+        repository,
         labels: policy.labels.clone(),
         container: running(state, data, policy).map(Task::name),
         mounts: mounts.collect(),

@@ -58,6 +58,13 @@ pub fn next(source: &Source, now: Timestamp) -> Option<Timestamp> {
     Some(Timestamp::from_unix(seconds?, 0))
 }
 
+/// Whether the next attempt is only for the dump that the last backup lacks. More snapshots of the files would freeze the service
+/// at each attempt, and take the place of older ones.
+pub fn retries_dump(source: &Source, now: Timestamp) -> bool {
+    let is_early = |schedule| due(source, &schedule, now).is_some_and(|due| now.seconds < due);
+    source.failure.is_some() && source.lacks_dump() && schedule(source).is_some_and(is_early)
+}
+
 fn schedule(source: &Source) -> Option<Schedule<'_>> {
     let subject = (source.active && !source.awaits_approval()).then_some(&source.subject)?;
     Schedule::of_backup(&subject.schedule, &subject.timezone).ok()

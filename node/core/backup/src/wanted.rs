@@ -4,8 +4,8 @@ use crate::records::contents;
 use crate::sets::{Owner, Set, below, describe};
 use crate::target::CLUSTER;
 use shoal_api_types::backup::{
-    BackupJob, DumpCommand, FailureKind, JobError, Secret, Source, SourceKind, Subject, lacks_tag,
-    snapshot_entry,
+    BackupJob, DumpCommand, FailureKind, JobError, LACKED_DUMP, Secret, Source, SourceKind, Subject,
+    lacks_tag, snapshot_entry,
 };
 use shoal_api_types::labels::{BACKUP_SCHEDULE_DEFAULT, BackupOptions, Retention, allows_partial, saves_all};
 use shoal_api_types::transfer::VolumeIdentity;
@@ -34,6 +34,8 @@ pub struct Wanted {
     pub(crate) exclude: Vec<String>,
     /// Describes the data of its set that the snapshot will not have, apart from what is excluded.
     pub(crate) lacks: Vec<String>,
+    /// See [`BackupJob::dumped_paths`].
+    pub(crate) dumped_paths: Vec<String>,
     dump: Option<Secret>,
     max_freeze: Duration,
     saves_all: bool,
@@ -159,17 +161,11 @@ impl Wanted {
         );
         let dump = match (self.dump.clone(), self.container.clone()) {
             (Some(command), Some(container)) => Some(DumpCommand { container, command }),
-            // The files of a stopped database are complete.
-            (Some(_), None) if *adds_dump && excluded.is_empty() => {
-                lacks.push("the dump".into());
+            (Some(_), None) if *adds_dump => {
+                lacks.push(LACKED_DUMP.into());
                 None
             }
-            (Some(_), None) => {
-                return Err(JobError::new(
-                    FailureKind::Dump,
-                    format!("could not run the dump command: {owner} is not running"),
-                ));
-            }
+            (Some(_), None) => return Err(self.not_running()),
             (None, _) if contents(&self.subject).next().is_none() => {
                 let only: String = skipped
                     .iter()
@@ -195,13 +191,29 @@ impl Wanted {
             tags: lacks.iter().map(|what| lacks_tag(what)).collect(),
             exclude: self.exclude.iter().filter_map(in_snapshot).collect(),
             adds_dump: *adds_dump,
+            dumped_paths: self.dumped_paths.clone(),
             volumes: contents(&self.subject)
                 .map(|name| (name.clone(), previous(name)))
                 .collect(),
             dump,
             counts: source.required_counts(),
             max_freeze_ms: self.max_freeze.as_millis() as u64,
+            ..BackupJob::default()
         })
+    }
+
+    /// Set if its job saves the files without the dump, and these may be incomplete. All files of a stopped database are complete.
+    pub fn dump_failure(&self) -> Option<JobError> {
+        let excludes = !(self.subject.excluded.is_empty() && self.exclude.is_empty());
+        (self.subject.adds_dump && self.container.is_none() && excludes).then(|| self.not_running())
+    }
+
+    fn not_running(&self) -> JobError {
+        let why = format!(
+            "could not run the dump command: {} is not running",
+            self.subject.owner
+        );
+        JobError::new(FailureKind::Dump, why)
     }
 
     /// Takes the place of a duplicate, and returns whether `other` is one.

@@ -170,29 +170,30 @@ impl MountedAt {
     }
 }
 
-/// The mount that `path` lies on, from the text of `/proc/self/mountinfo`.
-pub fn mounted_at(mountinfo: &str, path: &str) -> Option<MountedAt> {
-    let below = |point: &str| {
-        let rest = path.strip_prefix(point.trim_end_matches('/'));
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    let mounts = mountinfo.lines().filter_map(|line| {
+/// The mounts in the text of `/proc/self/mountinfo`, in its order.
+pub fn mounts(mountinfo: &str) -> impl Iterator<Item = MountedAt> {
+    mountinfo.lines().filter_map(|line| {
         let (fields, source) = line.split_once(" - ")?;
         let mut words = fields.split(' ').skip(4);
         let point = unescape(words.next()?);
         let tags: Vec<&str> = words.skip(1).collect();
-        below(&point).then(|| MountedAt {
+        Some(MountedAt {
             point,
             shared: tags.iter().any(|t| t.starts_with("shared:")),
             slave: tags.iter().any(|t| t.starts_with("master:")),
             file_system: source.split(' ').next().unwrap_or_default().to_owned(),
         })
+    })
+}
+
+/// The mount that `path` lies on, from the text of `/proc/self/mountinfo`.
+pub fn mounted_at(mountinfo: &str, path: &str) -> Option<MountedAt> {
+    let above = mounts(mountinfo).filter(|mount| {
+        let rest = path.strip_prefix(mount.point.trim_end_matches('/'));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     });
     // The longest, and of equals the last: it lies on top.
-    mounts.fold(None, |best: Option<MountedAt>, m| match best {
-        Some(best) if best.point.len() > m.point.len() => Some(best),
-        _ => Some(m),
-    })
+    above.max_by_key(|mount| mount.point.len())
 }
 
 /// The kernel writes spaces and the like as `\040`.

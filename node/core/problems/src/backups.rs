@@ -244,6 +244,10 @@ fn last_run(status: &SourceStatus, now: i64) -> Option<Problem> {
         ),
         _ => (BACKUP_FAILED, run),
     };
+    let last = match source.lacks_dump() {
+        true => format!("{last}, and has the files but no dump"),
+        false => last,
+    };
     let reason = format!("{name} to {target}: {}; {last}", cause(failure.kind));
     Some(failed(code.because(reason), failure, hint))
 }
@@ -324,7 +328,7 @@ fn cause(kind: FailureKind) -> &'static str {
         FailureKind::Damaged => "the repository is damaged or gone",
         FailureKind::Dump => "the dump command failed",
         FailureKind::Point => "no consistent point of the volumes could be taken",
-        FailureKind::Discontinued => "a volume is missing or was recreated",
+        FailureKind::Discontinued => "a volume or folder is missing, was recreated or has lost its disk",
         FailureKind::NotEmpty | FailureKind::Other => "an error occurred",
     }
 }

@@ -3,11 +3,8 @@
 use crate::backups::Backups;
 use crate::codes::DATA_UNPROTECTED;
 use shoal_api_types::backup::{SourceKind, Subject};
-use shoal_api_types::event::STACK;
-use shoal_api_types::labels::is_disposable;
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
 use shoal_node_core_backup::{coverage, services};
-use shoal_raft_objects::ServiceSpec;
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,12 +19,6 @@ pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subj
                 .iter()
                 .filter(|set| !set.lacks_data)
                 .map(|set| set.valued()),
-        );
-        all.extend(
-            state
-                .services()
-                .iter()
-                .filter_map(|service| of_global(&service.spec)),
         );
     }
     // By stack, and by whether a target can save it.
@@ -56,10 +47,8 @@ pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subj
             true => ("backup", format!("data of {list} has no backup"), remedy(backups)),
             false => (
                 "mounts",
-                format!(
-                    "data of {list} cannot be backed up: it is in an anonymous or external volume, or in a global service"
-                ),
-                "keep it in a named local volume or host folder, and not in a global service".into(),
+                format!("data of {list} cannot be backed up: it is in an anonymous or external volume"),
+                "keep it in a named local volume or host folder".into(),
             ),
         };
         let name = names.first().copied().unwrap_or_default();
@@ -90,15 +79,4 @@ fn remedy(backups: &Backups) -> String {
         Some(_) if backups.targets.iter().any(|target| target.default) => "shoal data ls".into(),
         Some(target) => format!("shoal backup target update --default {}", target.name),
     }
-}
-
-/// A global service has no data sets.
-fn of_global(spec: &ServiceSpec) -> Option<Subject> {
-    (spec.mode.global.is_some() && !is_disposable(&spec.labels)).then(|| Subject {
-        kind: SourceKind::Service,
-        owner: spec.name.clone(),
-        stack: spec.labels.get(STACK).cloned().unwrap_or_default(),
-        skipped: services::global_data(spec),
-        ..Subject::default()
-    })
 }

@@ -1,9 +1,9 @@
 //! Examines host paths. A hung mount blocks a system call forever, so each call has a thread, and each path at most one.
 
 use crate::error::{Error, Result, io};
+use crate::origin::{Origin, inner_mounts};
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, StatxFlags};
-use serde::{Deserialize, Serialize};
 use shoal_api_types::transfer::BackupCount;
 use shoal_node_core_host::binds;
 use std::collections::BTreeMap;
@@ -19,7 +19,6 @@ const THREADS_MAX: usize = 256;
 /// A path that exists.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct HostPath {
-    pub on_network: bool,
     /// A directory with nothing but `lost+found`, or neither a directory nor a regular file.
     pub empty: bool,
     /// Boot id, device and inode.
@@ -28,18 +27,6 @@ pub(crate) struct HostPath {
     pub real: String,
     pub origin: Origin,
     pub backups: Option<BackupCount>,
-}
-
-/// The properties of data by which it is recognised after a reboot. An empty one is unknown.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Origin {
-    /// It differs for a new directory or volume of the same name.
-    pub stamp: String,
-    /// The mount point of its file system.
-    pub mount: String,
-    /// The mount point that had lost its disk when this data was accepted.
-    pub lost_mount: String,
 }
 
 type Outcome = Result<Option<HostPath>>;
@@ -56,11 +43,8 @@ impl HostPaths {
             return outcome;
         }
         // A file server that is down must not hide the node's other volumes. Reading the mount table does not wait for it.
-        match is_on_network(path) {
-            Ok(true) => Ok(Some(HostPath {
-                on_network: true,
-                ..HostPath::default()
-            })),
+        match on_silent_server(path) {
+            Ok(Some(seen)) => Ok(Some(seen)),
             _ => Err(Error::unavailable(format!(
                 "examine {path}: its file system does not respond"
             ))),
@@ -110,13 +94,7 @@ pub(crate) fn read(path: &str) -> std::io::Result<Option<HostPath>> {
             return Ok(None);
         }
         Err(e) if e.raw_os_error() == Some(rustix::io::Errno::LOOP.raw_os_error()) => return Ok(None),
-        Err(_) if is_on_network(path)? => {
-            return Ok(Some(HostPath {
-                on_network: true,
-                ..HostPath::default()
-            }));
-        }
-        Err(e) => return Err(e),
+        Err(e) => return on_silent_server(path)?.map(Some).ok_or(e),
     };
     let metadata = std::fs::metadata(&real)?;
     // Opening it mounts what autofs has there, so the mount table is read afterwards. An unreadable directory may have files.
@@ -128,21 +106,19 @@ pub(crate) fn read(path: &str) -> std::io::Result<Option<HostPath>> {
     };
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let real = real.to_string_lossy().into_owned();
-    let mount = binds::mounted_at(&mount_table()?, &real);
-    let on_network = mount.as_ref().is_some_and(|mount| mount.is_network());
-    let mount = mount.map(|mount| mount.point).unwrap_or_default();
+    let mounts = mount_table()?;
+    let mount = binds::mounted_at(&mounts, &real);
+    let mut origin = Origin {
+        on_network: mount.as_ref().is_some_and(|mount| mount.is_network()),
+        mount: mount.map(|mount| mount.point).unwrap_or_default(),
+        ..Origin::default()
+    };
+    // Editors replace files, servers their sockets, and file servers need not keep their inodes.
+    if metadata.is_dir() && !origin.on_network {
+        (origin.stamp, origin.inner) = (stamp(&real), inner_mounts(&mounts, &real));
+    }
     Ok(Some(HostPath {
-        on_network,
-        origin: Origin {
-            // Editors replace files, and servers their sockets.
-            stamp: if metadata.is_dir() {
-                stamp(&real)
-            } else {
-                String::new()
-            },
-            mount,
-            lost_mount: String::new(),
-        },
+        origin,
         backups: crate::version::folder_count(&real),
         real,
         empty,
@@ -167,9 +143,17 @@ pub(crate) fn mount_table() -> std::io::Result<String> {
     shoal_node_os::file::read_text("/proc/self/mountinfo")
 }
 
-fn is_on_network(path: &str) -> std::io::Result<bool> {
-    let table = mount_table()?;
-    Ok(binds::mounted_at(&table, path).is_some_and(|mount| mount.is_network()))
+/// What the mount table shows of a path that cannot be read. `None` unless it is on a network file system.
+fn on_silent_server(path: &str) -> std::io::Result<Option<HostPath>> {
+    let mount = binds::mounted_at(&mount_table()?, path).filter(|mount| mount.is_network());
+    Ok(mount.map(|mount| HostPath {
+        origin: Origin {
+            mount: mount.point,
+            on_network: true,
+            ..Origin::default()
+        },
+        ..HostPath::default()
+    }))
 }
 
 #[cfg(test)]

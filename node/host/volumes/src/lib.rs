@@ -17,6 +17,7 @@ mod locks;
 mod mount_journal;
 mod mounted;
 mod naming;
+mod origin;
 pub mod pipe;
 mod plugin;
 mod prune;
@@ -44,7 +45,7 @@ pub use prune::ServiceVolumes;
 pub use reach::Reach;
 pub use shoal_node_drivers_volumes::Staged;
 pub use space::is_full;
-pub use standby::{CopySpec, Round, StandbyPoint, Standbys};
+pub use standby::{CopySpec, RestoreReports, Round, StandbyPoint, Standbys};
 pub use table::{ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
 pub use versions::{NewCopy, Restoring, SQLITE_JOURNALS, Wanted};
 

@@ -134,6 +134,17 @@ impl Volumes {
         let _ = tokio::task::spawn_blocking(accept).await;
     }
 
+    /// The mount point above or inside a host path that has lost its disk, or has got it back. Without one, the path is remembered.
+    pub async fn changed_mount(&self, path: &str) -> Option<String> {
+        let examined = self.host_paths.examine(path, Instant::now() + TIMEOUT).await;
+        let (table, path, seen) = (self.table.clone(), path.to_owned(), examined.ok()??);
+        let compare = move || match table.recognize_folder(&path, &seen) {
+            true => None,
+            false => table.changed_mount(&path, &seen),
+        };
+        tokio::task::spawn_blocking(compare).await.ok()?
+    }
+
     /// Of a folder that is not created yet, only the disk is known.
     async fn examine_or_parent(&self, path: &str) -> HostPath {
         let (deadline, mut nearest) = (Instant::now() + TIMEOUT, path);
@@ -141,6 +152,7 @@ impl Volumes {
             if let Some(mut seen) = seen {
                 if nearest != path {
                     seen.origin.stamp.clear();
+                    seen.origin.inner.clear();
                 }
                 return seen;
             }
@@ -178,7 +190,7 @@ impl Volumes {
         .await?;
         match seen {
             Some(seen) => {
-                (found.external, found.empty) = (seen.on_network, seen.empty);
+                (found.external, found.empty) = (seen.origin.on_network, seen.empty);
                 (found.identity, found.real_path) = (seen.identity, seen.real);
                 found.backups = seen.backups.filter(|_| path == found.name);
             }

@@ -2,8 +2,10 @@
 //!
 //! A failure to write one is only logged: `volume rm` has to work on a full disk.
 
-use crate::host_paths::{self, HostPath, Origin, mount_table};
+use crate::host_paths::{self, HostPath, mount_table};
+use crate::origin::Origin;
 use crate::table::VolumeTable;
+use shoal_api_types::mount::MountPoint;
 use shoal_node_core_host::binds::mounted_at;
 use shoal_node_os::file;
 use shoal_raft_objects::{VolumeStorage, held_volume};
@@ -65,9 +67,8 @@ impl VolumeTable {
         else {
             return true;
         };
-        let resolve = |path: &Path| fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         let real = resolve(&volume.mountpoint).to_string_lossy().into_owned();
-        let data_root = self.driver().root().parent().map(resolve).unwrap_or_default();
+        let data_root = self.data_root();
         // The traces move with the data root, so its own disk proves nothing.
         let mount = mounted_at(mounts, &real).filter(|mount| !data_root.starts_with(&mount.point));
         let came_with_data = volume.filled || !volume.former_name.is_empty();
@@ -77,9 +78,9 @@ impl VolumeTable {
             ..Origin::default()
         };
         let is_known = match self.origin(name).filter(|known| !known.stamp.is_empty()) {
-            Some(known) if has_returned(&known, &now) => false,
+            Some(known) if known.has_returned(&now) => false,
             // A copy from before a move to another disk has the same stamp.
-            Some(known) if known.stamp == now.stamp => !is_unmounted(&known, &now, &real),
+            Some(known) if known.stamp == now.stamp => !known.is_unmounted(&now, &real),
             Some(_) => came_with_data,
             None => came_with_data || !is_empty || self.trace(Trace::Missed, name).is_none(),
         };
@@ -91,22 +92,52 @@ impl VolumeTable {
 
     /// The same for a host path, or a volume that binds one. Other files on the same disk were put there by a user, so they count as the data.
     pub(super) fn recognize_folder(&self, path: &str, seen: &HostPath) -> bool {
-        let is_substitute = self.origin(path).is_some_and(|known| {
-            let is_same = (!known.stamp.is_empty()).then(|| known.stamp == seen.origin.stamp);
-            (seen.empty && is_same == Some(false))
-                || (is_same != Some(true) && !known.mount.is_empty() && has_returned(&known, &seen.origin))
-                || (is_same != Some(true) && is_unmounted(&known, &seen.origin, &seen.real))
-        });
-        let is_known = seen.on_network || !is_substitute;
+        let is_replaced = |known: Origin| {
+            seen.empty
+                && !seen.origin.on_network
+                && !known.stamp.is_empty()
+                && known.stamp != seen.origin.stamp
+        };
+        let is_known =
+            self.changed_mount(path, seen).is_none() && !self.origin(path).is_some_and(is_replaced);
         if is_known {
             self.accept_folder(path, seen);
         }
         is_known
     }
 
-    /// Whether a host path shows other files than when it was last examined, as without its disk. Blocks.
-    pub fn is_substitute(&self, path: &str) -> bool {
-        matches!(host_paths::read(path), Ok(Some(seen)) if !self.recognize_folder(path, &seen))
+    /// The mount point that has lost its disk since the host path was last examined, or has got it back.
+    pub(super) fn changed_mount(&self, path: &str, seen: &HostPath) -> Option<String> {
+        let (known, now) = (self.origin(path)?, self.of_host(&seen.origin));
+        self.of_host(&known).changed_mount(&now, &seen.real).cloned()
+    }
+
+    /// Without the mounts that the daemon or a container makes: a task that waited for its own mount would never start.
+    fn of_host(&self, origin: &Origin) -> Origin {
+        let is_shared = |point: &str| {
+            let shares = |own: &MountPoint| {
+                own.propagation.ends_with("shared")
+                    && own.source != "/"
+                    && Path::new(point).starts_with(&own.source)
+            };
+            !self.containers.with_mount(&shares).is_empty()
+        };
+        if origin.on_network && is_shared(&origin.mount) {
+            return Origin {
+                on_network: true,
+                ..Origin::default()
+            };
+        }
+        let mut origin = origin.clone();
+        origin
+            .inner
+            .retain(|point| !Path::new(point).starts_with(self.data_root()) && !is_shared(point));
+        origin
+    }
+
+    /// Without symbolic links.
+    fn data_root(&self) -> PathBuf {
+        self.driver().root().parent().map(resolve).unwrap_or_default()
     }
 
     /// Takes whatever has this name or host path now for the data. Blocks.
@@ -124,9 +155,10 @@ impl VolumeTable {
     }
 
     pub(super) fn accept_folder(&self, path: &str, seen: &HostPath) {
-        match seen.on_network {
+        let now = self.of_host(&seen.origin);
+        match now.on_network && now.mount.is_empty() {
             true => self.set_trace(Trace::Origin, path, None),
-            false => self.remember(path, &seen.origin),
+            false => self.remember(path, &now),
         }
     }
 
@@ -135,16 +167,8 @@ impl VolumeTable {
     }
 
     fn remember(&self, name: &str, origin: &Origin) {
-        let mut earlier = self
-            .origin(name)
-            .into_iter()
-            .flat_map(|old| [old.lost_mount, old.mount]);
-        let origin = &Origin {
-            lost_mount: earlier
-                .find(|mount| mount.len() > origin.mount.len())
-                .unwrap_or_default(),
-            ..origin.clone()
-        };
+        let earlier = self.of_host(&self.origin(name).unwrap_or_default());
+        let origin = &earlier.succeeded_by(origin);
         self.set_trace(Trace::Missed, name, None);
         self.set_trace(Trace::Origin, name, serde_json::to_string(origin).ok().as_deref());
     }
@@ -184,14 +208,8 @@ fn file_name(name: &str) -> String {
     format!("{:016x}", held_volume(name, VolumeStorage::Local))
 }
 
-/// Whether the path `real` leads through the mount point of the known disk, and shows what that disk had covered.
-fn is_unmounted(known: &Origin, now: &Origin, real: &str) -> bool {
-    now.mount.len() < known.mount.len() && Path::new(real).starts_with(&known.mount)
-}
-
-/// Whether a disk that the user has done without is back, and so covers all that was written since.
-fn has_returned(known: &Origin, now: &Origin) -> bool {
-    !known.lost_mount.is_empty() && known.lost_mount == now.mount
+fn resolve(path: &Path) -> PathBuf {
+    fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
 fn make_room(directory: &Path) -> io::Result<()> {

@@ -61,6 +61,15 @@ impl Scheduler {
             (Some(backup), _) if has_dump(&choice) => Operation::ReadDump {
                 snapshot: backup.snapshot.id.clone(),
             },
+            (Some(backup), _) if is_whole && backup.snapshot.lacks_dump() => {
+                return Err(Error::not_found(format!(
+                    "snapshot {:.8} lacks the dump: choose an earlier one that `shoal data ls {}` lists with (dump), or name \
+                     one of {} for its files",
+                    backup.snapshot.id,
+                    choice.name,
+                    choice.items.join(", ")
+                )));
+            }
             (Some(backup), _) if only_dump => {
                 return Err(Error::invalid(format!(
                     "snapshot {:.8} has volumes, not a dump: restore it without -o",

@@ -10,8 +10,8 @@ use crate::turns::Work;
 use shoal_api_backend::{ClusterNode, Error, Result};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    FailureKind, Fill, Job, JobError, JobReport, Operation, Origin, Replace, Repository, RestorePlan,
-    RestoreStep, SourceKind, Subject, VersionJob,
+    DISK_FAILED, FailureKind, Fill, Job, JobError, JobReport, Operation, Origin, Replace, Repository,
+    RestorePlan, RestoreStep, SourceKind, Subject, VersionJob,
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_cluster::keys::Key;
@@ -32,6 +32,37 @@ impl Scheduler {
         plan: &mut RestorePlan,
         progress: &Progress,
     ) -> Result<Option<JobReport>> {
+        let (home, may_leave) = (&choice.subject.node_id, self.may_leave(order, choice));
+        let mut failure = format!("{DISK_FAILED}, or does not respond");
+        if !(may_leave && self.has_hung_disk(home)) {
+            match Box::pin(self.fill_best(order, choice, is_alone, false, plan, progress)).await {
+                Err(error)
+                    if may_leave
+                        && error.message.contains(DISK_FAILED)
+                        && plan.steps.last().is_some_and(|step| step.node_id == *home) =>
+                {
+                    plan.steps.pop();
+                    failure = error.message;
+                }
+                result => return result,
+            }
+        }
+        let failure = format!("on {}, {failure}", self.node_name(home));
+        progress.report(&choice.name, format!("WARNING: {failure}; choosing another node"));
+        let filled = Box::pin(self.fill_best(order, choice, is_alone, true, plan, progress)).await;
+        filled.map_err(|error| error.context(failure))
+    }
+
+    /// With `leaves`, on another node than the one that has the data.
+    async fn fill_best(
+        &self,
+        order: &Order,
+        choice: &Choice,
+        is_alone: bool,
+        leaves: bool,
+        plan: &mut RestorePlan,
+        progress: &Progress,
+    ) -> Result<Option<JobReport>> {
         let (name, subject) = (&choice.name, &choice.subject);
         let (mut _turn, mut target, mut last_error) = (None, None, None);
         if let Some(backup) = &choice.backup {
@@ -46,7 +77,7 @@ impl Scheduler {
         }
         let destinations = match order.is_beside() {
             true => vec![self.beside(order, choice, is_alone, plan)?],
-            false => self.destinations(order, choice, plan, progress).await?,
+            false => self.destinations(order, choice, plan, leaves, progress).await?,
         };
         if !order.is_beside() {
             self.check_losses(order, choice, progress).await?;
@@ -148,6 +179,24 @@ impl Scheduler {
                 order.replace != Replace::Refuse && set.subject.node_id == choice.subject.node_id
             });
         for other in neighbours {
+            let is_successor = order.is_managed
+                && order
+                    .meaning
+                    .stack
+                    .as_ref()
+                    .is_some_and(|stack| *stack != other.subject.stack)
+                && other.subject.kind == SourceKind::Service;
+            if let Some(ended) = choice
+                .backup
+                .as_ref()
+                .filter(|backup| is_successor && !backup.source.active)
+                && let Some(item) = choice.items.iter().find(|item| has(&other.subject, item))
+            {
+                return Err(Error::conflict(format!(
+                    "{item} is now the data of {}: fetch a copy with --as, or replace it with `shoal data restore {item} --version {:.8}`",
+                    other.name, ended.snapshot.id
+                )));
+            }
             let Some(folder) = other.subject.folders.iter().find(|folder| is_replaced(folder)) else {
                 continue;
             };
@@ -172,6 +221,13 @@ impl Scheduler {
         let Some(backup) = &choice.backup else {
             return Ok(());
         };
+        if backup.snapshot.lacks_dump() {
+            let advice = format!("`shoal data ls {name}` lists those that have one");
+            progress.report(
+                name,
+                format!("WARNING: this snapshot has the files but no dump: {advice}"),
+            );
+        }
         for lacked in backup.snapshot.lacks() {
             let Some(what) = lacked.strip_prefix("excluded ") else {
                 continue;
@@ -271,6 +327,11 @@ impl Scheduler {
             self.state()?.unwrap_or_default(),
         );
         let (own_folders, replace) = self.replaceable(&state, order, choice, node, &names);
+        let is_outdated = |name: &&String| {
+            let record = records::get(&state, name, &node.id.as_str().into());
+            node.id != subject.node_id && record.is_some_and(|copy| copy.state == CopyState::Outdated)
+        };
+        let outdated = names.values().filter(is_outdated).cloned().collect();
         let has_all =
             !order.is_beside() && choice.path.is_empty() && (order.is_whole() || items(subject).count() == 1);
         Ok(RestoreStep {
@@ -292,6 +353,7 @@ impl Scheduler {
                 path: choice.path.clone(),
                 replace,
                 own_folders,
+                outdated,
                 stack: Some(
                     if order.is_beside() {
                         &order.request.as_name
@@ -357,11 +419,6 @@ fn explain(order: &Order, step: &RestoreStep, node: &ClusterNode, error: JobErro
         _ if error.kind == FailureKind::Damaged => format!(
             "{error}; `shoal data ls {0}` lists other versions for --version, and `shoal backup repair {0}` saves what is intact",
             step.name
-        ),
-        // The node cannot even write the restore's journal.
-        _ if error.message.contains("/.restores") => format!(
-            "{error}: if the disk of {} is full, free a few megabytes, as with `shoal data rm`; or choose another node with --node",
-            node.name
         ),
         _ if error.kind != FailureKind::NotEmpty => return api_error(error),
         _ if order.is_beside() => format!("{error}: choose another name for --as, or remove it first"),

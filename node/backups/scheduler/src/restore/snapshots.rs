@@ -2,10 +2,12 @@
 
 use super::Order;
 use super::choice::{Backup, Choice, Choices};
+use super::meaning::has;
 use crate::Scheduler;
 use crate::progress::Progress;
 use crate::turns::Work;
 use shoal_api_backend::{Error, Result};
+use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{Origin, STANDBY_VERSION, Source, SourceKind, StoredSnapshot};
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::{records, restoring, retention};
@@ -34,10 +36,21 @@ impl Scheduler {
         let needed = records::to_restore(
             meant
                 .iter()
-                .filter(|source| !order.is_all() || source.awaits_restore)
+                .filter(|source| !order.is_all() || (source.awaits_restore && !source.subject.is_global()))
                 .cloned()
                 .collect(),
         );
+        // A global service does not wait for its data, so it runs already.
+        for source in meant
+            .iter()
+            .filter(|source| order.is_all() && source.awaits_restore && source.subject.is_global())
+        {
+            let name = &source.name;
+            progress.report(
+                name,
+                format!("WARNING: skipped, because its service is global: if you need the data, run `shoal data restore {name}`"),
+            );
+        }
         // An earlier version may be in another target, or under a former name.
         let searched = if version.is_some() || request.at.is_some() {
             meant
@@ -84,13 +97,11 @@ impl Scheduler {
                     .rfind(|snapshot| is_exact(snapshot) || (run.is_some() && snapshot.run() == run)),
                 (None, Some(at)) => restoring::newest_at(&series.snapshots, &every, at),
                 (None, None) => {
-                    // A volume that is no longer mounted is only in earlier snapshots.
+                    // A volume or folder that is no longer mounted is only in earlier snapshots.
                     let has_item = |snapshot: &&StoredSnapshot| {
-                        order
-                            .meaning
-                            .item
-                            .as_ref()
-                            .is_some_and(|item| snapshot.volumes.contains(item))
+                        order.meaning.item.as_ref().is_some_and(|item| {
+                            snapshot.volumes.contains(item) || snapshot.folders().contains(item)
+                        })
                     };
                     let latest = series.latest.as_ref();
                     latest
@@ -183,6 +194,14 @@ impl Scheduler {
                     .former_backup_or(&source.subject.volumes, format!("{name} has no backup"))
                     .await?;
                 choices.unavailable.push((name, why));
+            } else if let Some((other, snapshot)) =
+                request.at.and_then(|at| under_other_name(&all, source, at))
+            {
+                let why = format!(
+                    "its data of that time was backed up under another name: run `shoal data restore {}/{} --version {:.8}`",
+                    other.target, other.name, snapshot.id
+                );
+                choices.failed.push((name, Err(Error::not_found(why))));
             } else {
                 let why = format!(
                     "it has no snapshot of that run or time: see `shoal data ls {name}`, and choose by --at, or restore the others by their names"
@@ -259,13 +278,30 @@ impl Scheduler {
     }
 }
 
+/// The newest snapshot up to `at` in which an ended source has this one's data, as before a Compose project became a stack.
+fn under_other_name<'a>(
+    all: &'a [Series],
+    source: &Source,
+    at: Timestamp,
+) -> Option<(&'a Source, &'a StoredSnapshot)> {
+    let ended = all.iter().filter(|series| !series.source.active);
+    let found =
+        ended.filter_map(|series| Some((&series.source, restoring::newest_at(&series.snapshots, &[], at)?)));
+    found
+        .filter(|(_, snapshot)| {
+            let saved = [snapshot.volumes.clone(), snapshot.folders()].concat();
+            saved.iter().any(|item| has(&source.subject, item))
+        })
+        .max_by_key(|(_, snapshot)| snapshot.time)
+}
+
 /// Whether the choice has the `item` of a source that has ended, as under a service's later name.
 fn has_same(choice: &Choice, source: &Source, item: &String) -> bool {
     let (a, b) = (&choice.subject, &source.subject);
     !source.active
         && !source.awaits_restore
         && (a.kind, a.slot, &a.stack) == (b.kind, b.slot, &b.stack)
-        && (a.kind == SourceKind::Service || a.node_id == b.node_id)
+        && ((a.kind == SourceKind::Service && !a.is_global()) || a.node_id == b.node_id)
         && choice.items.contains(item)
 }
 

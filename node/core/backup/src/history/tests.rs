@@ -209,3 +209,54 @@ fn a_small_volume_does_not_shrink_unnoticed_beside_a_large_one() {
         );
     }
 }
+
+#[test]
+fn a_failing_dump_expires_no_dump_and_is_no_loss_of_data() {
+    use shoal_api_types::backup::{FailureKind, JobError, LACKED_DUMP, lacks_tag};
+    let mut series = Series::default();
+    series.deploy(NIGHTLY, "2");
+    series.source.held.clear();
+    (series.source.active, series.source.subject.adds_dump) = (true, true);
+    series.source.subject.volumes = vec!["a".into()];
+    series.source.subject.timezone = "UTC".into();
+    let back_up = |series: &mut Series, dump: Option<u64>| {
+        series.now += DAY;
+        let (source, time) = (&series.source, Timestamp::from_unix(series.now, 0));
+        let size = |bytes| SavedSize { bytes, files: 1 };
+        let mut report = JobReport::default();
+        report.sizes.insert("a".into(), size(10));
+        report
+            .sizes
+            .extend(dump.map(|bytes| (DUMP_ITEM.into(), size(bytes))));
+        let snapshot = StoredSnapshot {
+            id: series.now.to_string(),
+            time,
+            tags: Vec::from_iter(dump.is_none().then(|| lacks_tag(LACKED_DUMP))),
+            complete: true,
+            dump: dump.is_some(),
+            bytes: 10 + dump.unwrap_or(0),
+            ..StoredSnapshot::default()
+        };
+        let (mut stored, backup) = (Vec::new(), records::reported(source, &snapshot, &report));
+        records::succeeded(&mut stored, source, &backup, &Labels::new(), time);
+        if dump.is_none() {
+            records::lacked_dump(&mut stored, source, &JobError::new(FailureKind::Dump, ""), time);
+        }
+        series.source = stored.remove(0).source;
+        series.all.push(snapshot);
+        let expired = retention::expired(&series.source, "2".parse().unwrap(), &series.all);
+        series.all.retain(|snapshot| !expired.contains(&snapshot.id));
+    };
+    for day in 1..=7 {
+        back_up(&mut series, (day <= 3).then_some(1 << 20));
+    }
+    assert_eq!(series.days(), [2, 3, 6, 7]);
+    assert!(series.source.shrunk.is_empty());
+    assert_eq!(series.source.failure.as_ref().unwrap().count, 4);
+    let retries = |seconds| timing::retries_dump(&series.source, Timestamp::from_unix(seconds, 0));
+    assert!(retries(8 * DAY - 1) && !retries(8 * DAY));
+
+    back_up(&mut series, Some(100));
+    assert!(series.source.failure.is_none() && loss(&series.source).is_some());
+    assert_eq!(series.days(), [2, 3, 6, 7, 8]);
+}

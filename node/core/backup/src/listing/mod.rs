@@ -71,7 +71,6 @@ pub fn entries(facts: &Facts, name: &str) -> Vec<Entry> {
         all.push(entry);
     }
     all.extend(facts.containers.iter().map(|set| Entry::new(facts, set, false)));
-    all.extend(protection::of_global_services(&facts.state).map(Entry::from));
     for status in &facts.sources {
         add_source(&mut all, status);
     }

@@ -1,10 +1,7 @@
 //! Sums up a set's backups and its standby copy in one word.
 
-use shoal_api_types::backup::{DataProtection, DataStatus, SourceStatus};
-use shoal_api_types::event::STACK;
-use shoal_api_types::labels::is_disposable;
+use shoal_api_types::backup::{DataProtection, SourceStatus};
 use shoal_api_types::swarm::StandbyStatus;
-use shoal_raft_store::State;
 
 /// Also returns the reasons. `omitted` is the data that none of the backups saves.
 pub(super) fn judge(
@@ -65,29 +62,4 @@ fn standby_fault(status: &StandbyStatus) -> Option<String> {
     Some(format!(
         "its standby copy has a problem ({fault}): see `shoal status`"
     ))
-}
-
-/// Their volumes have no records, and so no sets.
-pub(super) fn of_global_services(state: &State) -> impl Iterator<Item = DataStatus> {
-    let specs = state.services().iter().map(|service| &service.spec);
-    specs.filter_map(|spec| {
-        let contents = crate::services::global_data(spec);
-        let (protection, notes) = match is_disposable(&spec.labels) {
-            true => (DataProtection::Disposable, Vec::new()),
-            false => (
-                DataProtection::Unprotected,
-                vec!["no target backs up a global service: make it a replicated one".to_owned()],
-            ),
-        };
-        (!contents.is_empty()).then(|| DataStatus {
-            name: spec.name.clone(),
-            stack: spec.labels.get(STACK).cloned().unwrap_or_default(),
-            is_service: true,
-            members: vec![spec.name.clone()],
-            contents,
-            protection,
-            notes,
-            ..DataStatus::default()
-        })
-    })
 }

@@ -50,7 +50,7 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
     let may_be_reverted = !state.backup_sources().is_empty() && super::reverted::can_wait(state, task);
     let names = (is_required || may_be_reverted).then(|| volumes::awaited(state, task))?;
     let copy = names.iter().find_map(|name| {
-        let nodes = node.map_or_else(|| volumes::holders(state, task, name), |node| vec![node.clone()]);
+        let nodes = node.map_or_else(|| awaited_nodes(state, task, name), |node| vec![node.clone()]);
         nodes.iter().find_map(|node| {
             records::get(state, &name.at(state, node), node)
                 .filter(|copy| copy.missing && (is_required || copy.reverted))
@@ -59,7 +59,7 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
     let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
     // The daemon reads its volumes when it starts.
     let restart = if name.starts_with('/') {
-        ""
+        " and those inside it"
     } else {
         " and restart the daemon there"
     };
@@ -88,6 +88,24 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
         message,
         command: newest.map(|(_, command)| command),
     })
+}
+
+/// The nodes of the replica's data. For a network file system, those that the task can use, if all have lost the mount.
+fn awaited_nodes(state: &State, task: &Task, name: &VolumeName) -> Vec<NodeId> {
+    let holders = volumes::holders(state, task, name);
+    if !holders.is_empty() || !name.is_path() {
+        return holders;
+    }
+    let binding = volumes::binding(state, task);
+    let is_usable = |copy: &Volume| {
+        state.node(&copy.node).is_some_and(|node| {
+            !volumes::is_ruled_out(node, task) && binding.as_ref().is_none_or(|binding| binding.allows(node))
+        })
+    };
+    let all =
+        records::named(state, name.key()).filter(|copy| records::is_network_folder(copy) && is_usable(copy));
+    let lost: Option<Vec<NodeId>> = all.map(|copy| copy.missing.then(|| copy.node.clone())).collect();
+    lost.unwrap_or_default()
 }
 
 /// Its time, and the command that makes it the live data.

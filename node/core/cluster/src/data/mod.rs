@@ -3,6 +3,7 @@
 //! `docs/internals/data.md` has the design. `volumes` decides which copy of a volume is the current one.
 
 mod exclusions;
+mod global;
 pub mod groups;
 mod inherited;
 mod members;

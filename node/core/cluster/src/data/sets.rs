@@ -5,7 +5,7 @@
 
 use super::groups::{joins_others, take_group};
 use super::site::{Member, Site, has_data, next_task, node_or_removed, wanted_task};
-use super::{inherited, members, protection};
+use super::{global, inherited, members, protection};
 use crate::task::{is_over, is_wanted};
 use crate::volumes::{self, network_owner, records};
 use shoal_api_types::event::STACK;
@@ -23,6 +23,8 @@ pub struct DataSet {
     pub members: Vec<(String, u64)>,
     /// The lowest slot that the queried service, or else the main writer, has in it.
     pub slot: u64,
+    /// Takes the place of the slot in the name of a global service's set. Empty for any other.
+    pub host: String,
     pub stack: String,
     /// None of its services exists any more, and `members` are the former ones.
     pub removed: bool,
@@ -74,11 +76,14 @@ impl DataPolicy {
 }
 
 impl DataSet {
-    /// `SERVICE.SLOT` of the main writer.
+    /// `SERVICE.SLOT` of the main writer, or `SERVICE.HOST`.
     pub fn name(&self) -> String {
         let main = self.policies.first();
-        main.map(|main| format!("{}.{}", main.service, main.slot))
-            .unwrap_or_default()
+        let name = |main: &DataPolicy| match self.host.as_str() {
+            "" => format!("{}.{}", main.service, main.slot),
+            host => format!("{}.{host}", main.service),
+        };
+        main.map(name).unwrap_or_default()
     }
 
     /// Descriptions of the writable mounts that a copy of only the volumes lacks.
@@ -141,6 +146,7 @@ pub fn sets(state: &State) -> Vec<DataSet> {
                 .iter()
                 .any(|policy| protection::is_protected(&policy.labels))
     });
+    all.extend(global::sets(state));
     all.extend(of_removed(state, &all));
     for set in &mut all {
         set.slot = set.policies.first().map_or(set.slot, |main| main.slot);
@@ -149,7 +155,7 @@ pub fn sets(state: &State) -> Vec<DataSet> {
     all
 }
 
-/// The sets of a stored service, also while it has no tasks. A global service has none.
+/// The sets of a stored service, also while it has no tasks. None for a global service, whose data stays on its nodes.
 pub fn sets_of(state: &State, service: &Service) -> Vec<DataSet> {
     let stored = state.service(&service.id);
     stored

@@ -83,9 +83,14 @@ fn has_recorded_data(spec: &ServiceSpec, key: &str, affinities: &[Affinity]) -> 
     if spec.task_template.plugin_spec.is_some() {
         return invalid(format!("label {key} does not apply to a plugin"));
     }
-    if matches!(spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob) {
+    let global = match spec.mode.kind() {
+        ModeKind::GlobalJob => Some("job"),
+        ModeKind::Global if key == STANDBY => Some("service"),
+        _ => None,
+    };
+    if let Some(kind) = global {
         return invalid(format!(
-            "label {key} does not apply to a global service, whose volumes belong to their nodes: use the replicated mode"
+            "label {key} does not apply to a global {kind}, whose volumes belong to their nodes: use the replicated mode"
         ));
     }
     if !affinities.contains(&ServiceOptions::of(&spec.labels).affinity) {

@@ -111,8 +111,7 @@ impl<'a> Replica<'a> {
             other => matches!(other, CopyState::Current | CopyState::Reserved),
         });
         if is_shared_storage(state, name, last) {
-            let all = copies(state, name);
-            return Place::External(nodes(all.iter().filter(|copy| copy.state == CopyState::External)));
+            return external(&copies(state, name));
         } else if is_valid {
             return Place::Known(last.clone());
         }
@@ -168,8 +167,8 @@ impl<'a> Replica<'a> {
                 false => Place::Among(nodes(found.iter())),
             };
         }
-        if let Some(external) = having(CopyState::External) {
-            return Place::External(nodes(external.iter()));
+        if let Some(all) = having(CopyState::External) {
+            return external(&all);
         }
         if let Some(outdated) = having(CopyState::Outdated).filter(|_| one_copy) {
             return Place::Unclear(outdated);
@@ -238,6 +237,13 @@ impl<'a> Replica<'a> {
             && node.is_some_and(|node| !is_ruled_out(node, self.task))
             && (self.options.group.is_some() || !was_rejected)
     }
+}
+
+/// The nodes that have the shared storage. If all have lost it, the replica waits for them.
+fn external(all: &[Arc<Volume>]) -> Place {
+    let all = || all.iter().filter(|copy| copy.state == CopyState::External);
+    let is_lost = all().all(|copy| copy.missing);
+    Place::External(nodes(all().filter(|copy| is_lost || !copy.missing)))
 }
 
 fn nodes<'a>(copies: impl Iterator<Item = &'a Arc<Volume>>) -> Vec<NodeId> {

@@ -34,6 +34,11 @@ pub fn named<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Ar
         .filter(move |record| record.name == name)
 }
 
+/// Whether it is a host path on a network file system. Its node may lose the mount like any disk.
+pub(crate) fn is_network_folder(copy: &Volume) -> bool {
+    copy.state == CopyState::External && copy.name.starts_with('/')
+}
+
 /// The tasks that have the copy mounted, or had.
 pub(crate) fn users<'a>(state: &'a State, copy: &'a Volume) -> impl Iterator<Item = &'a Arc<Task>> {
     let tasks = state.tasks_of_node(&copy.node);
@@ -152,6 +157,12 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
     {
         let (state, node) = (draft.state(), &task.node_id);
         let (replica, text) = (Replica::of(state, task), name.at(state, node));
+        if get(state, &text, node).is_some_and(|copy| is_network_folder(copy))
+            && data::is_required(state, task)
+            && name.is_among(&awaited)
+        {
+            existing.push(text.clone());
+        }
         // The move records its target when the copy is complete.
         if is_shared_storage(state, name, node) || (!task.move_id.is_empty() && is_moving(state, &text)) {
             continue;
@@ -254,6 +265,20 @@ impl Replica<'_> {
     }
 }
 
+/// Whether other data has taken the place of the volume on `node`. It may have writes that exist nowhere else, so no prune
+/// removes it. A completed move leaves no such volume.
+pub fn is_displaced(state: &State, name: &str, node: &NodeId) -> bool {
+    use CopyState::*;
+    let own = get(state, name, node);
+    match own.map(|own| own.state) {
+        _ if own.is_some_and(|own| own.empty) => false,
+        Some(Outdated | Released) => true,
+        Some(Current | Reserved | External) => false,
+        // `volume use` has skipped it, or its host was removed and has joined again.
+        None | Some(Found | Removed) => named(state, name).any(|other| other.state == Current),
+    }
+}
+
 /// Makes the copy on `node` the current one, and all others outdated.
 pub fn choose(state: &State, name: &str, node: &NodeId) -> Result<Vec<Write>, String> {
     let records = chosen(state, name, node)?.into_iter();
@@ -267,7 +292,10 @@ pub(super) fn chosen(state: &State, name: &str, node: &NodeId) -> Result<Vec<Vol
     if record.ok_or("the node has no such volume")?.state == CopyState::External {
         return Ok(Vec::new());
     }
-    let is_live = |other: &&Arc<Volume>| matches!(other.state, CopyState::Current | CopyState::Reserved);
+    let is_live = |other: &&Arc<Volume>| {
+        matches!(other.state, CopyState::Current | CopyState::Reserved)
+            || (is_network_folder(other) && other.missing)
+    };
     let others: Vec<_> = named(state, name)
         .filter(|other| other.node != *node)
         .filter(is_live)
@@ -297,7 +325,7 @@ pub(super) fn chosen(state: &State, name: &str, node: &NodeId) -> Result<Vec<Vol
 pub fn release(state: &State, name: &str, node: Option<&NodeId>) -> Result<Vec<Write>, String> {
     let all = named(state, name).filter(|record| node.is_none_or(|node| record.node == *node));
     let all: Vec<_> = all
-        .filter(|record| !matches!(record.state, CopyState::Removed | CopyState::External))
+        .filter(|record| record.missing || !matches!(record.state, CopyState::Removed | CopyState::External))
         .collect();
     all.first().ok_or("no such local volume is recorded")?;
     check_idle(state, name, all.iter().copied())?;

@@ -51,6 +51,9 @@ impl<'a> Restore<'a> {
     /// The nodes that can take the volumes, best first. If the replica's own node can, it is the only one.
     pub fn nodes(&self, requested: Option<&NodeId>) -> Result<Vec<&'a Arc<Node>>, String> {
         self.check_idle(None)?;
+        if self.subject.is_global() {
+            return self.node_of_global(requested).map(|node| vec![node]);
+        }
         let (mut nodes, mut refusals) = (Vec::new(), Vec::new());
         for node in self
             .state
@@ -76,6 +79,26 @@ impl<'a> Restore<'a> {
         match nodes.is_empty() {
             true => Err(format!("no suitable node: {}", refusals.join("; "))),
             false => Ok(nodes),
+        }
+    }
+
+    /// Every other node has data of its own, so only the user can choose one, and only in the place of a lost one.
+    fn node_of_global(&self, requested: Option<&NodeId>) -> Result<&'a Arc<Node>, String> {
+        let Subject {
+            node_id, node: host, ..
+        } = self.subject;
+        let up = || self.state.nodes().iter().filter(|node| !is_lost(Some(node)));
+        let own = up().find(|node| node.id.as_str() == node_id.as_str());
+        match (own, requested) {
+            (Some(own), Some(id)) if own.id != *id => Err(format!(
+                "a global service has its own data on each node, and this is that of {host}: omit --node, or copy it with --as"
+            )),
+            (Some(own), _) => Ok(own),
+            (None, _) => up()
+                .find(|node| requested.map_or(node.display_name() == host.as_str(), |id| *id == node.id))
+                .ok_or_else(|| {
+                    format!("its node {host} is down or gone: name with --node a running one, whose own data it replaces")
+                }),
         }
     }
 
@@ -112,6 +135,9 @@ impl<'a> Restore<'a> {
 
     /// Makes the copies on `node` current, and the replica's other copies outdated. Other replicas keep theirs.
     pub fn writes(&self, node: &NodeId) -> Result<Vec<Write>, String> {
+        if self.subject.is_global() {
+            return Ok(Vec::new());
+        }
         let state = self.state;
         // A task on that node has started after the volumes were replaced.
         self.check_idle(Some(node))?;

@@ -148,7 +148,7 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
         }) {
             match found.get(name) {
                 Some(found) if found.removed => writes.extend(absent(state, name, node, true)),
-                Some(found) if found.substitute && is_current(state, name, node) => {
+                Some(found) if found.substitute && is_expected(state, name, node) => {
                     writes.extend(absent(state, name, node, false))
                 }
                 Some(found) => match before_rejoining(state, node, found) {
@@ -175,15 +175,17 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
     writes
 }
 
-fn is_current(state: &State, name: &str, node: &NodeId) -> bool {
-    records::get(state, name, node).is_some_and(|copy| copy.state == CopyState::Current)
+/// Whether the absence of this copy is a loss.
+fn is_expected(state: &State, name: &str, node: &NodeId) -> bool {
+    records::get(state, name, node)
+        .is_some_and(|copy| copy.state == CopyState::Current || records::is_network_folder(copy))
 }
 
 /// The query that makes a node accept the substitutes which replace no current data.
 pub fn of_harmless_substitutes(state: &State, node: &NodeId, report: &[FoundVolume]) -> Option<VolumeQuery> {
     let harmless = report
         .iter()
-        .filter(|found| found.substitute && !is_current(state, &found.name, node));
+        .filter(|found| found.substitute && !is_expected(state, &found.name, node));
     let names: Vec<String> = harmless.map(|found| found.name.clone()).collect();
     (!names.is_empty()).then(|| VolumeQuery {
         names,
@@ -234,6 +236,8 @@ fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
     let to = match old.map(|old| old.state) {
         _ if found.external => External,
         Some(Current) if is_unused && is_idle() => Found,
+        // A local folder was accepted in the place of a network file system.
+        Some(External) if found.name.starts_with('/') => Found,
         Some(Released) => Released,
         // After `volume use`, a restore with --force is all that the original needs.
         Some(Current) => Current,
@@ -285,6 +289,7 @@ fn absent(state: &State, name: &str, node: &NodeId, was_removed: bool) -> Option
     };
     // It became current only because its first task might have started without reporting it.
     let was_never_created = !is_reported
+        && record.state == CopyState::Current
         && !record.missing
         && tasks.iter().all(|task| task.status.container.is_none())
         && tasks.iter().any(|task| {
@@ -293,7 +298,7 @@ fn absent(state: &State, name: &str, node: &NodeId, was_removed: bool) -> Option
         });
     match is_kept {
         true => None,
-        false if record.state == CopyState::Current && is_needed && !was_never_created => {
+        false if is_expected(state, name, node) && is_needed && !was_never_created => {
             let missing = Volume {
                 missing: true,
                 reverted: false,

@@ -1,6 +1,7 @@
 //! The leader's step on three nodes whose agents obey at once.
 
 mod guard;
+mod network_folders;
 mod sets;
 
 use super::restore::Restore;
@@ -472,6 +473,11 @@ fn system_paths_hold_no_data() {
         "/tmp/",
         "/usr/local/bin/docker",
         "/usr/share/zoneinfo",
+        "/usr/local",
+        "/usr/lib/x86_64-linux-gnu/libz.so.1",
+        "/usr/lib/modules/6.1",
+        "/etc/docker/daemon.json",
+        "/var/lib/docker/containers",
     ] {
         assert!(super::is_system_path(path), "{path}");
     }
@@ -484,6 +490,12 @@ fn system_paths_hold_no_data() {
         "/usr/local/mysql/data",
         "/usr/share/nginx/html",
         "/run/media/me/disk",
+        "/etc/docker/compose/wiki/db",
+        "/var/lib/docker/data/pg",
+        "/usr/docker/mysql",
+        "/usr/lib/unifi/data",
+        "/usr/share/grafana",
+        "/usr/src/app",
         "/var/lib/docker/volumes/app/db",
     ] {
         assert!(!super::is_system_path(path), "{path}");

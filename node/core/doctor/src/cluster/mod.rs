@@ -15,18 +15,23 @@ use state::Checked;
 type Check = fn(&State) -> Checked;
 
 /// A name, the check, and the text for a check that finds nothing. These also apply to a host without a cluster.
-const GENERAL: [(&str, Check, &str); 4] = [
+const GENERAL: [(&str, Check, &str); 5] = [
     ("problems", settings::problems, "`shoal status` has none"),
     (
         "backups",
         settings::backups,
         "there is a target, and all sources have a backup",
     ),
+    (
+        "data",
+        settings::data,
+        "`shoal status` names no data without a backup",
+    ),
     ("webhook", settings::webhook, "problems are sent to a webhook"),
     ("users", settings::users, "there are users with roles"),
 ];
 
-const CLUSTER: [(&str, Check, &str); 11] = [
+const CLUSTER: [(&str, Check, &str); 10] = [
     (
         "managers",
         settings::managers,
@@ -47,7 +52,6 @@ const CLUSTER: [(&str, Check, &str); 11] = [
         settings::images,
         "the checked nodes remove unused images",
     ),
-    ("data", services::data, "all services' volumes are backed up"),
     (
         "affinity",
         services::affinity,

@@ -26,61 +26,6 @@ fn is_data_of(spec: &ServiceSpec, record: &VolumeRecord) -> bool {
         && ServiceOptions::of(&spec.labels).affinity != Affinity::None
 }
 
-pub(super) fn data(state: &State) -> Checked {
-    let (services, backups) = (state.services.as_ref()?, state.backups.as_ref()?);
-    let is_saved = |record: &VolumeRecord| {
-        let mut subjects = backups
-            .iter()
-            .filter(|status| status.source.active)
-            .map(|status| &status.source.subject);
-        subjects.any(|subject| {
-            let mut known = subject
-                .volumes
-                .iter()
-                .chain(&subject.folders)
-                .chain(&subject.excluded);
-            (subject.node_id == record.node_id
-                && known.any(|top| std::path::Path::new(&record.name).starts_with(top)))
-                || (subject.dump && record.last_user == format!("{}.{}", subject.owner, subject.slot))
-        })
-    };
-    let used = state.volumes.as_ref()?.iter().filter(|record| {
-        services.iter().any(|service| {
-            is_data_of(&service.spec, record) && !shoal_api_types::labels::is_disposable(&service.spec.labels)
-        })
-    });
-    let (paths, volumes): (Vec<_>, Vec<_>) = used
-        .filter(|record| !is_saved(record))
-        .map(|record| format!("{} of {}", record.name, record.last_user))
-        .partition(|text| text.starts_with('/'));
-    let is_global_with_data = |spec: &ServiceSpec| {
-        spec.mode.global.is_some()
-            && spec
-                .task_template
-                .mounts()
-                .any(|mount| mount.kind.as_str() == "volume" && !mount.read_only)
-    };
-    Ok([
-        advise(
-            "these volumes have no backups",
-            volumes.iter(),
-            "run `shoal backup target update --default TARGET`, or give each service the label shoal.backup=TARGET",
-        ),
-        advise(
-            "these host paths have no backups",
-            paths.iter(),
-            "give each service the labels shoal.backup=TARGET and shoal.backup.scope=all",
-        ),
-        select(
-            state,
-            "the volumes of these global services have no backups",
-            "save those that you need with `shoal volume backup`",
-            is_global_with_data,
-        )?,
-    ]
-    .concat())
-}
-
 pub(super) fn affinity(state: &State) -> Checked {
     let records = state.volumes.as_ref()?;
     select(

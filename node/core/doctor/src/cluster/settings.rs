@@ -47,21 +47,27 @@ pub(super) fn problems(state: &State) -> Checked {
         .unchecked
         .iter()
         .map(|one| Skipped.finding(&one.reason, "see `shoal status`"));
-    let risks = list.advice.iter().filter(|risk| !is_about_managers(&risk.code));
-    let risks = risks.map(|risk| Note.finding(&risk.reason, &risk.hint));
-    Ok(found.chain(unchecked).chain(risks).collect())
+    Ok(found.chain(unchecked).chain(advice(state, "problems")?).collect())
 }
 
-fn is_about_managers(code: &str) -> bool {
-    code.contains("-manager")
+/// The advice of `shoal status` that belongs under this check.
+fn advice(state: &State, check: &str) -> Checked {
+    let check_of = |code: &str| match code {
+        "data-unprotected" => "data",
+        _ if code.contains("-manager") => "managers",
+        _ => "problems",
+    };
+    let all = state.problems.as_ref()?.advice.iter();
+    let own = all.filter(|risk| check_of(&risk.code) == check);
+    Ok(own.map(|risk| Note.finding(&risk.reason, &risk.hint)).collect())
+}
+
+pub(super) fn data(state: &State) -> Checked {
+    advice(state, "data")
 }
 
 pub(super) fn managers(state: &State) -> Checked {
-    let advice = state.problems.as_ref()?.advice.iter();
-    let advice: Vec<_> = advice
-        .filter(|risk| is_about_managers(&risk.code))
-        .map(|risk| Note.finding(&risk.reason, &risk.hint))
-        .collect();
+    let advice = advice(state, "managers")?;
     // `shoal status` has no advice for the smallest clusters, or from an older leader.
     let count = state
         .nodes

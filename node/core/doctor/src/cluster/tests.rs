@@ -2,6 +2,7 @@ use super::*;
 use shoal_api_types::backup::SourceStatus;
 use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::labels::{ENCRYPT, VOLUME_AFFINITY};
+use shoal_api_types::problems::Problem;
 use shoal_api_types::swarm::{CopyState, Node, Service, VolumeRecord};
 
 /// Three managers on public addresses, and the services web and db, all with defaults.
@@ -46,9 +47,13 @@ fn checks_with(status: Status, state: &State) -> String {
 #[test]
 fn risks_are_notes_that_end_with_their_fixes() {
     let mut state = new_cluster();
+    state.problems.as_mut().unwrap().advice.push(Problem {
+        code: "data-unprotected".into(),
+        ..Problem::default()
+    });
     assert_eq!(
         checks_with(Status::Note, &state),
-        "backups webhook users encryption data affinity health rollback replicas memory"
+        "backups data webhook users encryption affinity health rollback replicas memory"
     );
     assert!(
         examine(&state)
@@ -66,7 +71,7 @@ fn risks_are_notes_that_end_with_their_fixes() {
         .insert(ENCRYPT, "true".into());
     let mut backup = SourceStatus::default();
     (backup.source.active, backup.source.last) = (true, Some(Default::default()));
-    backup.source.subject.volumes.push("data".into());
+    state.problems = Ok(Default::default());
     state.backups = Ok(vec![backup]);
     state.targets = Ok(vec![Default::default()]);
     state.webhooks = Ok(vec![Default::default()]);
@@ -93,7 +98,8 @@ fn risks_are_notes_that_end_with_their_fixes() {
 fn a_failed_request_never_passes_a_check() {
     let mut state = new_cluster();
     state.volumes = Err("no leader".into());
-    assert_eq!(checks_with(Status::Skipped, &state), "data affinity replicas");
+    assert_eq!(checks_with(Status::Skipped, &state), "affinity replicas");
     state.problems = Err("timeout".into());
     assert_eq!(checks_with(Status::Error, &state), "problems");
+    assert!(checks_with(Status::Skipped, &state).starts_with("data "));
 }

@@ -1,6 +1,8 @@
 //! A stack's data and its versions. These tests run with `tests/run promises`, and as the part `data` of `tests/long`.
 
+mod bad_disks;
 mod disks;
+mod gaps;
 mod history;
 mod listing;
 mod mishaps;

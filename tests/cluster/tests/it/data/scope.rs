@@ -40,7 +40,7 @@ volumes: {one: , two: , tmp: , cache: }
 "#;
 
 /// `path` is `TARGET/REPOSITORY`.
-fn restic(world: &World, path: &str, line: &str) -> String {
+pub(super) fn restic(world: &World, path: &str, line: &str) -> String {
     let key = fs::read_to_string(world.dir().join("key")).unwrap();
     let script = format!("printf {}:{key} | sha256sum", path.split_once('/').unwrap().1);
     let sum = run_ok(Command::new("sh").args(["-c", &script]));
@@ -56,7 +56,7 @@ fn restic(world: &World, path: &str, line: &str) -> String {
 }
 
 /// The sorted lines of the latest snapshot's files, each after its file's name.
-fn saved(world: &World, path: &str) -> String {
+pub(super) fn saved(world: &World, path: &str) -> String {
     restic(world, path, &format!("restore latest --target out/{path}"));
     let script = "find . -type f ! -name .volumes.json -exec grep -H . {} + | sed 's,.*/,,' | LC_ALL=C sort -s -t: -k1,1";
     run_ok(
@@ -66,7 +66,7 @@ fn saved(world: &World, path: &str) -> String {
     )
 }
 
-fn advice(host: &Host) -> String {
+pub(super) fn advice(host: &Host) -> String {
     String::from_utf8_lossy(&run(&mut host.shoal_command(&["status"])).stderr).into_owned()
 }
 
@@ -230,18 +230,6 @@ fn a_default_target_saves_a_stack_in_one_run_from_one_point() {
     // The tag keeps the last state that has the stack.
     shoal(&host, "backup run cluster", 0, &[]);
     has(&restic(&world, "store/cluster", "snapshots --json"), "stack=app");
-
-    let mount = format!("type=bind,src={},dst=/data", project.dir.display());
-    ok(
-        &host,
-        &format!(
-            "service create -d --no-resolve-image --name agent --mode global --mount {mount} {IMAGE} sleep 999"
-        ),
-    );
-    shoal(&host, "data ls", 0, &["agent", "global service"]);
-    eventually("the global service is named", LIMIT, || {
-        advice(&host).contains("data of agent cannot").then_some(())
-    });
 
     let update = "service update -d app_a --label-add";
     shoal(

@@ -3,8 +3,10 @@
 use super::guard::{compose, service};
 use super::{GROUP, STRICT, World};
 use crate::data::{self, DataSet, protection};
+use crate::orchestrator::stopping;
 use crate::volumes::{records, restore_hold};
-use shoal_api_types::labels::{BACKUP, STACK_REVISION};
+use shoal_api_types::labels::{BACKUP, BACKUP_KEEP, STACK_REVISION};
+use shoal_api_types::swarm::ServiceCommand;
 use shoal_raft_objects::{Availability, ServiceSpec, TaskState, TaskStatus, Time, Write};
 
 fn backed_up(mut spec: ServiceSpec) -> ServiceSpec {
@@ -129,6 +131,18 @@ fn only_a_strict_replica_stays_with_its_folder() {
 }
 
 #[test]
+fn a_stacks_replica_waits_for_its_folder_until_its_node_is_drained() {
+    let mut world = World::new();
+    world.deploy(service("s_db", "", "/srv/db:/d"));
+    let task = world.state.tasks().iter().next().expect("a task").clone();
+    let bound = |world: &World| crate::volumes::binding(&world.state, &task).map(|binding| binding.to_string());
+    assert_eq!(bound(&world).as_deref(), Some("volume /srv/db is on n1"));
+    world.set("n1", Availability::Drain);
+    world.settle();
+    assert_eq!(world.places("s_db"), "n2");
+}
+
+#[test]
 fn a_task_creates_no_substitute_for_the_data_of_another_service() {
     let mut world = World::new();
     world.set("n2", Availability::Pause);
@@ -165,4 +179,139 @@ fn a_file_ends_the_label_that_an_earlier_release_deployed_from_it() {
         }
         assert_eq!(stored(&world).labels.contains_key(BACKUP), is_kept);
     }
+}
+
+#[test]
+fn a_global_service_has_a_set_on_each_node() {
+    let mut world = World::new();
+    world.deploy(service("db", STRICT, "rows:/d"));
+    let mounts = "own:/a rows:/b /srv/state:/c /srv/conf:/d:ro /var/run/docker.sock:/e /proc:/f";
+    let mut agent = backed_up(service("agent", "shared=true", mounts));
+    agent.mode = serde_json::from_str(r#"{"Global": {}}"#).expect("a mode");
+    world.deploy(agent);
+    world.set("n3", Availability::Drain);
+    assert_eq!(
+        outline(&world),
+        [
+            "agent.n1 own /srv/state store",
+            "agent.n2 own rows /srv/state store",
+            "db.1 rows"
+        ]
+    );
+
+    let subject = |node: &str| shoal_api_types::backup::Subject {
+        node_id: node.into(),
+        node: node.into(),
+        ..Default::default()
+    };
+    let nodes = |own: &str, requested: Option<&str>| {
+        let (subject, requested) = (subject(own), requested.map(Into::into));
+        let nodes = super::Restore::new(&world.state, &subject, &[]).nodes(requested.as_ref());
+        nodes.map_or(String::new(), |all| {
+            all.iter().map(|node| node.id.as_str()).collect()
+        })
+    };
+    let requests = [
+        ("n2", None),
+        ("n2", Some("n1")),
+        ("gone", None),
+        ("gone", Some("n1")),
+    ];
+    assert_eq!(
+        requests.map(|(own, requested)| nodes(own, requested)),
+        ["n2", "", "", "n1"]
+    );
+}
+
+impl World {
+    /// Writes the spec as a manager does.
+    fn submit(&mut self, mut spec: ServiceSpec) {
+        let old = self.state.service_named(&spec.name).map(|old| &old.spec);
+        protection::apply(&self.state, old, &mut spec, false).expect("no conflict");
+        self.deploy(spec);
+    }
+
+    fn command(&mut self, name: &str, command: ServiceCommand) {
+        let old = self.state.service_named(name).expect("a service");
+        let next = stopping::request(&self.state, old, command, Time(1).into()).expect("no refusal");
+        self.write(vec![Write::Update {
+            touched: next.meta.touched,
+            object: next.into(),
+        }]);
+        self.settle();
+    }
+
+    fn label(&self, name: &str, key: &str) -> Option<&str> {
+        let service = self.state.service_named(name).expect("a service");
+        service.spec.labels.get(key).map(String::as_str)
+    }
+}
+
+#[test]
+fn a_former_name_returns_with_the_labels_of_the_later_one() {
+    let file = |name| compose(service(name, GROUP, "a:/d"));
+    let keeping = |name, keep: &str| {
+        let mut spec = backed_up(file(name));
+        spec.labels.insert(BACKUP_KEEP.into(), keep.into());
+        spec
+    };
+    for had_label in [false, true] {
+        for way in ["start", "update", "create", "stop"] {
+            let mut world = World::new();
+            world.submit(if had_label {
+                keeping("s_db", "last=1")
+            } else {
+                file("s_db")
+            });
+            world.command("s_db", ServiceCommand::Stop);
+            world.submit(file("s_pg"));
+            world.submit(keeping("s_pg", "all"));
+            if way == "create" {
+                world.remove("s_db");
+            }
+            match way {
+                "stop" => world.command("s_pg", ServiceCommand::Stop),
+                _ => world.remove("s_pg"),
+            }
+            match way {
+                "start" | "stop" => world.command("s_db", ServiceCommand::Start),
+                _ => world.submit(file("s_db")),
+            }
+            let labels = [BACKUP, BACKUP_KEEP].map(|key| world.label("s_db", key));
+            assert_eq!(labels, [Some("store"), Some("all")], "{way}, {had_label}");
+
+            let mut off = file("s_db");
+            off.labels.insert(BACKUP.into(), "off".into());
+            world.submit(off);
+            world.submit(file("s_db"));
+            assert_eq!(world.label("s_db", BACKUP), None, "{way}, {had_label}");
+        }
+    }
+}
+
+#[test]
+fn a_sibling_takes_no_labels() {
+    let mut world = World::new();
+    let mut web = compose(service("s_web", GROUP, "a:/d"));
+    web.task_template.container_spec.get_or_insert_default().args = vec!["web".into()];
+    world.submit(web.clone());
+    world.submit(backed_up(compose(service("s_worker", GROUP, "a:/d"))));
+    world.remove("s_web");
+    world.remove("s_worker");
+    world.submit(web);
+    assert_eq!(world.label("s_web", BACKUP), None);
+}
+
+#[test]
+fn copies_that_other_data_has_displaced_are_not_pruned() {
+    let displaced =
+        |world: &World| ["n1", "n2", "n3"].map(|node| records::is_displaced(&world.state, "a", &node.into()));
+    let mut world = World::new();
+    world.find("a", &["n1", "n2", "n3"]);
+    assert_eq!(displaced(&world), [false; 3]);
+    world.write(records::choose(&world.state, "a", &"n1".into()).expect("it exists"));
+    world.write(records::choose(&world.state, "a", &"n2".into()).expect("it exists"));
+    assert_eq!(displaced(&world), [true, false, true]);
+    world.write(records::release(&world.state, "a", Some(&"n2".into())).expect("it is idle"));
+    assert_eq!(displaced(&world), [true, true, false]);
 }
