@@ -79,6 +79,9 @@ pub struct StandbyReport {
     pub kept: Vec<String>,
     /// For `Send`: running containers that are no tasks and can write to the volumes.
     pub plain_writers: Vec<String>,
+    /// For `Send`: the volumes' identities and versions, if a restore has replaced those of the last point.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restored: Option<Point>,
     pub problem: Option<StandbyProblem>,
 }
 

@@ -1,10 +1,13 @@
-//! Watches the owner's data, also while nothing is copied: whether its disk works, and whether it is behind its copy.
+//! Watches the owner's data, also while nothing is copied: whether its disk works, and whether it continues its copy.
 
+use crate::node::Node;
 use crate::problem;
 use crate::worker::Worker;
 use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind as Kind};
 use shoal_node_core_cluster::standby::rules;
 use shoal_node_os::file;
+use shoal_node_volumes::VolumeTable;
+use shoal_raft_objects::standby::Point;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -72,32 +75,61 @@ fn write_probe(path: &Path) -> io::Result<()> {
 }
 
 pub async fn check(worker: &Worker, disk: &mut DiskProbe) {
-    let found = match disk.find_fault().await {
-        Some(fault) => Some(problem::new(Kind::SourceFailed, fault)),
+    let (found, restored) = match disk.find_fault().await {
+        Some(fault) => return worker.set_source_problem(Some(problem::new(Kind::SourceFailed, fault))),
         None => match timeout(READ_TIMEOUT, compare_versions(worker)).await {
             Ok(Ok(found)) => found,
             // The rounds report a volume that cannot be read.
             _ => return,
         },
     };
-    if found.is_some() || worker.has_progress() {
+    if found.is_some() || restored.is_some() || worker.has_progress() {
         worker.set_source_problem(found);
+        worker.update(|progress| progress.restored = restored);
     }
 }
 
 pub async fn watch(worker: &Worker, mut disk: DiskProbe) {
     loop {
-        sleep(CHECK_INTERVAL).await;
+        tokio::select! {
+            () = sleep(CHECK_INTERVAL) => {}
+            () = worker.node.restored.notified() => {}
+        }
         check(worker, &mut disk).await;
     }
 }
 
-async fn compare_versions(worker: &Worker) -> shoal_api_backend::Result<Option<StandbyProblem>> {
+/// Returns the volumes' problem, and their outline if they were restored. The next round may be a day away.
+async fn compare_versions(
+    worker: &Worker,
+) -> shoal_api_backend::Result<(Option<StandbyProblem>, Option<Point>)> {
     // The order first: a later one may name a version that was saved after the read.
     let order = worker.order();
-    let found = worker
-        .node
-        .on_disk(move |table| table.versions(&order.volumes))
-        .await?;
-    Ok(rules::check_versions(&order.name, &order.versions, &found).err())
+    let found = describe(&worker.node, order.volumes.clone()).await?;
+    let problem = rules::check_versions(&order.name, &order.versions, &found.versions)
+        .and_then(|()| rules::check_source(&order, None, &found.identities))
+        .err()
+        // A volume is briefly absent during a move or a restore.
+        .filter(|problem| problem.kind != Kind::SourceMissing);
+    Ok((
+        problem,
+        rules::is_restored(&order.versions, &found).then_some(found),
+    ))
+}
+
+/// The identities and versions of those `volumes` that exist.
+pub async fn describe(node: &Node, volumes: Vec<String>) -> shoal_api_backend::Result<Point> {
+    let read = move |table: &VolumeTable| {
+        let versions = table.versions(&volumes)?;
+        let identities = versions
+            .keys()
+            .filter_map(|name| Some((name.clone(), table.identity(name).ok()?)))
+            .collect();
+        Ok(Point {
+            identities,
+            versions,
+            ..Point::default()
+        })
+    };
+    node.on_disk(read).await
 }

@@ -2,6 +2,7 @@
 
 use crate::frames::{Call, QUEUE};
 use crate::node::{Config, Node};
+use crate::restores::Restores;
 use crate::{last_round, problem, renewer, supervisor, switch};
 use async_trait::async_trait;
 use shoal_api_wire::standby::frame::Content;
@@ -20,7 +21,10 @@ pub struct StandbyService(Arc<Node>);
 
 impl StandbyService {
     pub fn new(config: Config) -> Self {
-        Self(Arc::new(Node::new(config)))
+        let node = Arc::new(Node::new(config));
+        let standbys = node.config.volumes.standbys();
+        standbys.report_restores_to(Arc::new(Restores(Arc::downgrade(&node))));
+        Self(node)
     }
 
     /// The longest duration of [`Self::send_last_points`].

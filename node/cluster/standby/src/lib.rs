@@ -20,6 +20,7 @@ mod owner;
 mod problem;
 mod receive;
 pub mod renewer;
+mod restores;
 mod send;
 mod stored_point;
 mod succession;

@@ -32,6 +32,8 @@ pub(crate) struct Node {
     /// Never held during I/O, so that no disk delays a renewal.
     pub orders: Mutex<Orders>,
     pub orders_changed: Notify,
+    /// Makes the owners examine their volumes at once.
+    pub restored: Notify,
     /// It outlives the agent, and begins its work when the daemon ends.
     pub renewer: tokio::sync::Mutex<Option<Renewer>>,
     /// Filled when the agent stops.
@@ -64,6 +66,7 @@ impl Node {
             config,
             orders: Mutex::default(),
             orders_changed: Notify::new(),
+            restored: Notify::new(),
             renewer: Default::default(),
             last_rounds: Mutex::default(),
             rounds: Semaphore::new(ROUNDS_MAX),

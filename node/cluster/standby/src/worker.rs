@@ -9,6 +9,7 @@ use shoal_api_wire::dispatcher::StandbyReports;
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
 use shoal_api_wire::standby::CopyId;
 use shoal_node_agent::{StandbyLink, boot_time};
+use shoal_raft_objects::standby::Point;
 use shoal_raft_objects::{Duty, StandbyOrder, StandbyReport, codec};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +42,7 @@ pub struct Progress {
     pub done: bool,
     pub kept: Vec<String>,
     pub plain_writers: Vec<String>,
+    pub restored: Option<Point>,
     pub problem: Option<StandbyProblem>,
     pub source_problem: Option<StandbyProblem>,
     pub image_problem: Option<StandbyProblem>,
@@ -173,6 +175,7 @@ impl Worker {
             done: progress.done,
             kept: progress.kept,
             plain_writers: progress.plain_writers,
+            restored: progress.restored,
             problem: empty
                 .problem
                 .or(progress.source_problem)

@@ -59,7 +59,8 @@ impl VolumeData for VolumeTable {
         };
         restored
             .await
-            .map_err(|e| e.context(format!("could not restore volume {name}")))
+            .map_err(|e| e.context(format!("could not restore volume {name}")))?;
+        self.standbys().report_restore(name).await
     }
 
     async fn list_files(&self, name: &str, path: &str) -> Result<Directory> {

@@ -6,11 +6,13 @@
 use super::table::{ANONYMOUS, Volume, VolumeTable};
 use crate::containers::{Container, Mounts};
 use crate::error::{Error, Result};
+use crate::standby::RestoreReports;
 use parking_lot::Mutex;
 use shoal_api_types::mount::MountType;
 use shoal_node_core_host::names::short_id;
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -32,6 +34,7 @@ pub(super) struct Locks {
     pub switching: Mutex<()>,
     /// A volume has arrived on this node, or has left it.
     pub changed: watch::Sender<()>,
+    pub restore_reports: Mutex<Option<Arc<dyn RestoreReports>>>,
     /// A delayed signal of `changed` is under way.
     is_signal_due: AtomicBool,
 }
@@ -73,6 +76,11 @@ impl VolumeTable {
 
     pub fn is_locked(&self, name: &str) -> bool {
         self.mark(name).is_some_and(|mark| mark.locks())
+    }
+
+    /// Whether a restore is switching this volume or host path.
+    pub fn is_being_restored(&self, name: &str) -> bool {
+        self.locks.replacing.lock().iter().any(|own| own == name)
     }
 
     pub(super) fn check_unlocked(&self, mounts: &Mounts) -> Result<()> {

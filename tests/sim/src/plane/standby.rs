@@ -334,6 +334,7 @@ impl Standbys {
             point,
             quiet: since(node.granted),
             done: true,
+            restored: owner::restored(world, id, order),
             problem: match order.duty {
                 Duty::Send => owner::problem(world, id, node, order),
                 Duty::Receive { .. } | Duty::Fence(_) if node.without_daemon > world.now => {

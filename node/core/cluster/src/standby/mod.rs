@@ -207,11 +207,22 @@ pub(crate) fn follow_restore(state: &State, names: &[String], node: &NodeId) -> 
     restored
         .map(|stored| {
             let mut record = Standby::clone(stored);
-            set_owner(&mut record, node.clone());
-            record.replaced = record.epoch;
+            replace_in_place(&mut record);
             update(record)
         })
         .collect()
+}
+
+/// Begins an epoch with other data on the same owner.
+fn replace_in_place(record: &mut Standby) {
+    set_owner(record, record.owner.clone());
+    record.replaced = record.epoch;
+}
+
+/// Whether the whole copy has the data that a restore, a reset or a user has replaced.
+fn is_copy_replaced(record: &Standby) -> bool {
+    let point = whole_copy(record).and_then(|copy| copy.point.as_ref());
+    point.is_some_and(|point| point.epoch < record.replaced)
 }
 
 /// It is refused if the record has changed since it was read.

@@ -1,6 +1,6 @@
 //! Stores the nodes' reports in the records.
 
-use super::{discard, node_name, orders, replaced, rules, status, update};
+use super::{discard, node_name, orders, replace_in_place, replaced, rules, status, update};
 use crate::lease;
 use crate::volumes::records;
 use shoal_api_types::swarm::{KeptVolume, StandbyProblem};
@@ -32,6 +32,14 @@ pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) ->
                 .take(LIST_MAX)
                 .map(|name| shortened(name))
                 .collect();
+            // The report may be older than the last point, so its versions are compared again.
+            let found = report
+                .restored
+                .as_ref()
+                .filter(|_| record.phase == Phase::Copying);
+            if found.is_some_and(|found| rules::is_restored(&order.versions, found)) {
+                replace_in_place(&mut record);
+            }
         }
         Duty::Receive { .. } | Duty::Fence(_) => store_point(state, &mut record, report, now),
         Duty::Activate if report.done => (record.phase, record.copy) = (Phase::Copying, None),

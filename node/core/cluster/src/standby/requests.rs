@@ -6,6 +6,7 @@ use super::{
 };
 use crate::data::{has_data, node_or_removed};
 use shoal_api_types::labels::STANDBY;
+use shoal_api_types::swarm::StandbyProblemKind::SourceRecreated;
 use shoal_api_types::swarm::{PromoteRequest, PromoteResponse};
 use shoal_raft_objects::standby::{FenceCause, Phase};
 use shoal_raft_objects::{NodeId, Now, Service, Standby, Write};
@@ -103,7 +104,14 @@ fn warnings(state: &State, record: &Standby, target: &NodeId) -> Vec<String> {
         all.push(format!("{owner} may return with all writes: {why}"));
     }
     let point = super::whole_copy(record).and_then(|copy| copy.point.as_ref());
-    if point.is_some_and(|point| point.epoch != record.epoch) {
+    if super::is_copy_replaced(record) {
+        all.push(
+            "the copy is from before the last restore or reset, so the replaced data becomes live again"
+                .into(),
+        );
+    } else if point.is_some_and(|point| point.epoch != record.epoch)
+        || (is_lost(state, &record.owner) && super::owner_reports(record, &[SourceRecreated]))
+    {
         all.push("the copy is from before the volumes were last moved or replaced".into());
     }
     if let Err(why) = choice::check_room(state, record, &members(state, record), &target) {

@@ -2,7 +2,7 @@
 
 use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind};
 use shoal_api_types::transfer::VolumeIdentity;
-use shoal_raft_objects::standby::{Point, Versions};
+use shoal_raft_objects::standby::{Point, Versions, VolumeVersion};
 use shoal_raft_objects::{Duty, NodeId, StandbyOrder, TaskId};
 use std::collections::BTreeMap;
 
@@ -103,6 +103,18 @@ pub fn check_versions(replica: &str, required: &Versions, found: &Versions) -> R
     }
 }
 
+/// Whether a restore has replaced one of the `required` versions, so that their copy has the data from before it. `found` has
+/// the owner's identities and versions.
+pub fn is_restored(required: &Versions, found: &Point) -> bool {
+    let is_other = |(name, own): (&String, &VolumeVersion)| {
+        found.identities.get(name).is_some_and(|identity| identity.filled)
+            && required
+                .get(name)
+                .is_some_and(|last| own.id != last.id && !own.origins.contains(&last.id))
+    };
+    found.versions.iter().any(is_other) && check_versions("", required, &found.versions).is_ok()
+}
+
 /// Whether `new` descends from `last`, and so may overwrite it. `replaced` is that of [`StandbyOrder`].
 pub fn succeeds(new: &Point, last: &Point, replaced: u64) -> bool {
     let (is_same_epoch, is_continued) = (new.epoch == last.epoch, last.epoch >= replaced);
@@ -136,7 +148,6 @@ pub fn is_mass_deletion(bytes_before: u64, bytes_after: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_raft_objects::standby::VolumeVersion;
 
     fn point(epoch: u64, id: &str, created_at: &str, sequence: u64) -> Point {
         let (origins, id) = id.split_once('>').unwrap_or(("", id));
@@ -158,6 +169,26 @@ mod tests {
                 .into_iter()
                 .collect(),
             ..Point::default()
+        }
+    }
+
+    #[test]
+    fn only_newer_foreign_data_counts_as_restored() {
+        let last = point(1, "a", "2025", 5);
+        let mut recreated = point(1, "b", "2026", 1);
+        recreated
+            .identities
+            .values_mut()
+            .for_each(|own| own.filled = false);
+        for (case, found, expected) in [
+            ("unchanged", point(1, "a", "2025", 5), false),
+            ("restored", point(1, "b", "2026", 1), true),
+            ("moved", point(2, "a>b", "2026", 1), false),
+            ("restored, then moved", point(2, "b>c", "2026", 1), true),
+            ("reverted to an earlier volume", point(1, "b", "2024", 9), false),
+            ("recreated", recreated, false),
+        ] {
+            assert_eq!(is_restored(&last.versions, &found), expected, "{case}");
         }
     }
 

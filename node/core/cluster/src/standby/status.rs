@@ -216,7 +216,9 @@ fn progress(state: &State, record: &Standby) -> Option<String> {
         }
         Phase::Activating { .. } => format!("{owner} is activating the copy"),
         Phase::Copying if has_failed(state, record) => {
-            let extent = if refusal::has_all_writes(state, record) {
+            let extent = if super::is_copy_replaced(record) {
+                ", which is from before the last restore or reset"
+            } else if refusal::has_all_writes(state, record) {
                 ", which has all writes"
             } else {
                 ""

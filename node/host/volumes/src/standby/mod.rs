@@ -10,10 +10,12 @@
 //! Every operation on a set first finishes what was committed. Everything blocks. `node/cluster/standby` decides.
 
 mod promotion;
+mod restores;
 mod round;
 mod seed;
 mod set;
 
+pub use restores::RestoreReports;
 pub use round::Round;
 pub(crate) use set::Turns;
 

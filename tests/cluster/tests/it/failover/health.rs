@@ -122,3 +122,44 @@ fn a_dead_disk_fails_over() {
         run_ok(Command::new("umount").arg("--lazy").arg(volumes(host)));
     }
 }
+
+#[test]
+#[ignore = "waits for leases and holds"]
+fn no_failover_undoes_a_volume_restore() {
+    let mut c = Cluster::form(1, 2);
+    create_server(&c, &format!("{ON_WORKERS} --stop-signal KILL"));
+    let owner = index_of(&c, &await_protected(&c, &Clients::start(&c)).owner);
+    let manager = &c.hosts[0];
+    ok(
+        manager,
+        "service update -d --no-resolve-image --replicas 0 --label-add shoal.volumes.standby=1h \
+         --label-add shoal.volumes.failover.max-loss=3h db",
+    );
+    eventually("the rounds pause", LIMIT, || {
+        let is_old = status(manager)?.point?.age > 3_000_000_000;
+        (is_old && ok(&c.hosts[owner], "ps -q").is_empty()).then_some(())
+    });
+    let archive = c.hosts[owner].dir().join("data.tar").display().to_string();
+    run_ok(&mut shoal(
+        &c.hosts[owner],
+        &format!("volume backup -o {archive} data"),
+    ));
+    // Only the managers can learn of the restore.
+    let standby = 3 - owner;
+    c.hosts[standby].kill();
+    run_ok(&mut shoal(
+        &c.hosts[owner],
+        &format!("volume restore --force -i {archive} data"),
+    ));
+    c.hosts[owner].crash();
+    c.hosts[standby].start();
+    ok(&c.hosts[0], "service scale -d db=1");
+    eventually("the failover is refused", LIMIT, || {
+        let status = status(&c.hosts[0])?;
+        assert!(status.last_promotion.is_none(), "the restore was undone");
+        status
+            .message
+            .contains("from before the last restore")
+            .then_some(())
+    });
+}

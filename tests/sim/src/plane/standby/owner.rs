@@ -5,7 +5,7 @@ use crate::plane::world::World;
 use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind};
 use shoal_api_types::transfer::VolumeIdentity;
 use shoal_node_core_cluster::standby::rules;
-use shoal_raft_objects::standby::Versions;
+use shoal_raft_objects::standby::{Point, Versions, VolumeVersion};
 use shoal_raft_objects::{Duty, NodeId, StandbyOrder, TaskId};
 
 fn sends(order: &&StandbyOrder) -> bool {
@@ -34,6 +34,25 @@ pub(super) fn problem(
         false => check_versions(world, id, order, &order.versions)
             .or_else(|| node.rounds.get(&order.id)?.1.clone()),
     }
+}
+
+/// Volumes get their identities only in a round, so a new one has a placeholder here.
+pub(super) fn restored(world: &World, id: &NodeId, order: &StandbyOrder) -> Option<Point> {
+    let mut found = Point::default();
+    for (name, volume) in &world.hosts[id].agent.disk.as_ref()?.0 {
+        let version = volume.version().unwrap_or_else(|| VolumeVersion {
+            id: "new".into(),
+            origins: volume.origins.iter().map(u64::to_string).collect(),
+            ..VolumeVersion::default()
+        });
+        let identity = VolumeIdentity {
+            id: version.id.clone(),
+            filled: volume.is_filled,
+        };
+        found.identities.insert(name.clone(), identity);
+        found.versions.insert(name.clone(), version);
+    }
+    rules::is_restored(&order.versions, &found).then_some(found)
 }
 
 impl Standbys {

@@ -3,7 +3,7 @@
 use super::Step;
 use super::cases::{AUTO, MANUAL, protected};
 use super::model::Model;
-use shoal_node_core_cluster::standby::layout;
+use shoal_node_core_cluster::standby::{layout, promote};
 use shoal_node_core_cluster::volumes::records;
 use shoal_raft_objects::{Condition, ConditionKind, CopyState, Role};
 use shoal_tests_sim::plane::disk::Volume;
@@ -67,6 +67,32 @@ fn other_data_on_any_node_sets_the_copy_aside() {
         );
         assert_eq!(model.spared(), [&written], "{target}");
     }
+}
+
+#[test]
+fn no_failover_undoes_a_restore_on_the_owner() {
+    let (mut model, owner, _) = protected(AUTO);
+    model.perform("update db replicas=0");
+    model.run(12);
+    // No round succeeds from here on.
+    model.cut_from_peers(&owner);
+    model.disk(&owner).insert("data".into(), Volume::filled(vec![1]));
+    model.accept_data(&owner);
+    model.perform("update db replicas=1");
+    model.expect(10, |model| model.writes_on(&owner));
+    model.world.kill(&owner);
+    model.run(90);
+    assert!(model.writers.is_empty(), "{}", model.describe());
+    model.has_problem("from before the last restore");
+    let (world, request) = (&model.world, Default::default());
+    let promotion = promote(
+        &world.state,
+        &world.service("db").unwrap(),
+        &request,
+        world.now.into(),
+    );
+    let warnings = promotion.unwrap().response.warnings.concat();
+    assert!(warnings.contains("replaced data becomes live"), "{warnings}");
 }
 
 #[test]
