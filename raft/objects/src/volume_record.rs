@@ -53,6 +53,9 @@ pub struct DataMember {
     pub program: String,
     /// Its labels for backups and standby copies.
     pub policy: BTreeMap<String, String>,
+    /// The member that is the same service under another name, and has the newer policy.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub successor: String,
 }
 
 /// A replica, by name: it is the same after its service was removed and created again.

@@ -78,16 +78,22 @@ fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTree
     let is_removed = |member: &DataMember| state.service_named(&member.service).is_none();
     let old = entry(copy, &spec.name);
     slots.extend(old.iter().flat_map(|old| &old.slots));
-    let new = member(state, copy, spec, slots);
-    let replaced =
-        old.or_else(|| predecessor(state, copy, spec, new.as_ref()?).filter(|old| is_removed(old)));
+    let mut new = member(state, copy, spec, slots);
+    let earlier = old.or_else(|| predecessor(state, copy, spec, new.as_ref()?));
+    let replaced = earlier.filter(|earlier| old.is_some() || is_removed(earlier));
     let replaced = replaced.map(|old| old.service.clone());
-    if let Some(new) = new
-        .as_ref()
-        .filter(|new| old.is_some_and(|old| old.policy != new.policy))
-    {
-        copy.members
-            .retain(|member| !is_removed(member) || !outdates(new, member));
+    let (is_known, earlier) = (old.is_some(), earlier.cloned());
+    match (&mut new, earlier) {
+        (Some(new), Some(old)) if is_known && old.policy == new.policy => new.successor = old.successor,
+        (Some(new), Some(earlier)) => {
+            copy.members
+                .retain(|member| !(is_known && is_removed(member) && outdates(new, member)));
+            let former_names = copy.members.iter_mut().filter(|member| {
+                newest_name(member) == newest_name(&earlier) && member.program == new.program
+            });
+            former_names.for_each(|member| member.successor.clone_from(&new.service));
+        }
+        _ => {}
     }
     let mut removed = 0;
     copy.members.retain(|member| {
@@ -96,6 +102,14 @@ fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTree
     });
     copy.members.extend(new);
     copy.members.sort_by(|a, b| a.service.cmp(&b.service));
+}
+
+/// The same for all names of a service.
+fn newest_name(member: &DataMember) -> &str {
+    match member.successor.as_str() {
+        "" => &member.service,
+        successor => successor,
+    }
 }
 
 /// A service's former name must not bring its earlier policy back. Backups that the set inherits from it stay.
@@ -126,6 +140,7 @@ fn member(state: &State, copy: &Volume, spec: &ServiceSpec, slots: BTreeSet<u64>
         writes: name.writes,
         program: repository(image_of(&spec.task_template)),
         policy,
+        successor: String::new(),
     })
 }
 
@@ -136,17 +151,33 @@ fn predecessor<'a>(
     spec: &ServiceSpec,
     new: &DataMember,
 ) -> Option<&'a DataMember> {
-    let gives_way = |old: &DataMember| {
-        state.service_named(&old.service).is_none_or(|service| {
-            old.path == new.path
-                && (service.stopped
-                    || service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 })
-                    || volumes::is_copy(&service.spec, spec))
-        })
-    };
     let all = copy.members.iter().filter(|_| new.writes && !spec.mode.is_job());
-    all.filter(|old| old.writes && old.stack == new.stack && gives_way(old))
-        .max_by_key(|old| (!old.policy.is_empty(), old.path == new.path))
+    all.filter(|old| old.writes && old.stack == new.stack && gives_way(state, old, spec, new))
+        .max_by_key(|old| {
+            (
+                !old.policy.is_empty(),
+                old.path == new.path,
+                old.successor.is_empty(),
+            )
+        })
+}
+
+fn gives_way(state: &State, old: &DataMember, spec: &ServiceSpec, new: &DataMember) -> bool {
+    state.service_named(&old.service).is_none_or(|service| {
+        old.path == new.path
+            && (service.stopped
+                || service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 })
+                || volumes::is_copy(&service.spec, spec))
+    })
+}
+
+/// The member that has a newer policy for the service, which returns to a former name in a stack.
+pub(super) fn successor<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a DataMember> {
+    let stack = spec.labels.get(STACK).filter(|stack| !stack.is_empty())?;
+    current(state).find_map(|copy| {
+        let own = entry(copy, &spec.name).filter(|own| own.stack == *stack)?;
+        entry(copy, &own.successor).filter(|newer| gives_way(state, newer, spec, own))
+    })
 }
 
 /// The member whose policy a new service of a stack continues: its namesake, or else its predecessor.

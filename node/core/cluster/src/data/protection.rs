@@ -22,7 +22,7 @@ type Labels = BTreeMap<String, String>;
 /// Service label: the policy's keys that the file of `shoal stack deploy` has, with commas between them, or `none`. It lacks
 /// the prefix `shoal.`, because earlier daemons warn of such labels or refuse them.
 pub const DECLARED: &str = "stack.protection";
-const OFF: &str = "off";
+pub const OFF: &str = "off";
 const KINDS: [(&str, &str); 2] = [(BACKUP, "backups"), (STANDBY, "standby copies")];
 /// The labels that form a group.
 const PLACEMENT: [&str; 5] = [
@@ -59,7 +59,7 @@ pub fn apply(
     ends: bool,
 ) -> Result<Vec<String>, String> {
     let is_deploy = is_earlier_deploy(spec, old);
-    let before = match old {
+    let mut before = match old {
         Some(old) => stored_policy(state, old),
         None => members::former(state, spec)
             .map(|member| member.policy.clone())
@@ -69,6 +69,9 @@ pub fn apply(
         declare_all(&mut spec.labels);
     } else if revision(spec).is_some() {
         copy(&before, &mut spec.labels, DECLARED);
+    }
+    if let Some(newer) = members::successor(state, spec).filter(|_| !ends) {
+        catch_up(&mut before, &newer.policy, &mut spec.labels);
     }
     let mut kept = Vec::new();
     if !ends && old.is_none_or(|old| old.labels.contains_key(STACK)) {
@@ -110,6 +113,29 @@ pub fn apply(
         .chain(ended)
         .chain(given_up)
         .collect())
+}
+
+/// Gives a stopped service that is started the labels that it has got under another name since. A conflict prevents no start.
+pub(crate) fn resume(state: &State, spec: &mut ServiceSpec) {
+    let mut next = spec.clone();
+    if members::successor(state, spec).is_some() && apply(state, Some(spec), &mut next, false).is_ok() {
+        *spec = next;
+    }
+}
+
+/// Adds the `newer` policy of a service's other name to its policy `before`, and drops the `labels` that this outdates.
+fn catch_up(before: &mut Labels, newer: &Labels, labels: &mut Labels) {
+    let (in_file, is_compose) = (keys_in_file(labels), ServiceOptions::of(labels).compose);
+    let mut declared = keys_in_file(before);
+    declared.retain(|key| !newer.contains_key(*key) || keys_in_file(newer).contains(key));
+    for key in KEYS {
+        let Some(value) = newer.get(key) else { continue };
+        let old = before.insert(key.into(), value.clone());
+        if is_compose && !in_file.contains(&key) && labels.get(key) == old.as_ref() {
+            labels.remove(key);
+        }
+    }
+    set_declared(before, declared);
 }
 
 /// Completes a spec of `shoal stack deploy` as [`apply`] will, so that the plan shows no change that does not happen.

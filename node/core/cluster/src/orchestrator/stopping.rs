@@ -35,7 +35,8 @@ pub fn request(
     };
     match command {
         _ if service.spec.task_template.plugin_spec.is_some() => return Err(Refusal::Plugin),
-        _ if service.stopped => {}
+        ServiceCommand::Stop if service.stopped => {}
+        _ if service.stopped => crate::data::protection::resume(state, &mut next.spec),
         ServiceCommand::Start => {}
         ServiceCommand::Restart if service.spec.mode.is_job() => {}
         _ if moves::is_moving(state, &service.id) => return Err(Refusal::Moving),
