@@ -129,7 +129,7 @@ pub fn leaves() -> Vec<Leaf> {
                     }
                     let report = prune::request(s, "volumes", &wanted).await?;
                     for name in report["VolumesKept"].texts() {
-                        eprintln!("Kept {name}: a service may need it");
+                        eprintln!("Kept {name}: a service may need it or its data");
                     }
                     prune::show(&report, "VolumesDeleted", "Deleted Volumes:");
                     Ok(0)

@@ -108,7 +108,7 @@ impl Peers {
         .await
     }
 
-    /// Those of this node's volumes that a service would mount.
+    /// Those of this node's volumes that a service would mount, or that other data has displaced.
     pub async fn needed_volumes(&self, names: Vec<String>) -> Result<Vec<String>, Status> {
         self.filter_by_manager(|mut manager| async move {
             Ok(manager

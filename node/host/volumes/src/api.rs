@@ -4,7 +4,7 @@ use super::plugin::Seen;
 use super::table::{self, ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
 use crate::error::{Error, Result, blocking};
 use crate::host_paths::HostPaths;
-use crate::prune::ServiceVolumes;
+use crate::prune::{IsDetached, ServiceVolumes};
 use async_trait::async_trait;
 use parking_lot::RwLock;
 use shoal_api_backend as api;
@@ -22,6 +22,7 @@ pub struct Volumes {
     pub(super) table: VolumeTable,
     pub(super) host_paths: HostPaths,
     pub(super) services: Arc<RwLock<Option<Arc<dyn ServiceVolumes>>>>,
+    pub(super) is_detached: Arc<RwLock<Option<IsDetached>>>,
     restrictions: Option<Arc<Restrictions>>,
 }
 
@@ -31,6 +32,7 @@ impl Volumes {
             table,
             host_paths: HostPaths::default(),
             services: Arc::default(),
+            is_detached: Arc::default(),
             restrictions: None,
         }
     }

@@ -13,9 +13,13 @@ use std::sync::Arc;
 /// The cluster, as pruning needs it.
 #[async_trait]
 pub trait ServiceVolumes: Send + Sync + 'static {
-    /// Those of `names` that a service would mount on this node, even if it has no task now.
+    /// Those of `names` that a service would mount on this node, even if it has no task now, and those that may have the
+    /// only copy of replaced data.
     async fn needed(&self, names: Vec<String>) -> Result<Vec<String>, String>;
 }
+
+/// Whether this node is cut off from a cluster that it has not left.
+pub(crate) type IsDetached = Box<dyn Fn() -> bool + Send + Sync>;
 
 impl VolumeTable {
     /// Records that a task mounts or binds these paths, so that only a manager can release their volumes for pruning.
@@ -42,6 +46,12 @@ impl Volumes {
     /// From now on, pruning keeps what `services` need.
     pub fn keep_for(&self, services: Arc<dyn ServiceVolumes>) {
         *self.services.write() = Some(services);
+    }
+
+    /// While `is_detached`, pruning keeps what it would if no manager responded. A node that was removed while it was down has
+    /// the last writes of its services.
+    pub fn keep_while(&self, is_detached: impl Fn() -> bool + Send + Sync + 'static) {
+        *self.is_detached.write() = Some(Box::new(is_detached));
     }
 
     /// The volumes to remove, and the names of those that only services keep.
@@ -98,13 +108,15 @@ impl Volumes {
     /// Without a manager, those that a task may have used: a full disk may be what cost the quorum.
     async fn needed_by_services(&self, candidates: &[Volume]) -> BTreeSet<String> {
         let services = self.services.read().clone();
-        let Some(services) = services.filter(|_| !candidates.is_empty()) else {
-            return BTreeSet::new();
+        let is_detached = self.is_detached.read().as_ref().is_some_and(|check| check());
+        let names: Vec<String> = candidates.iter().map(|volume| volume.name.clone()).collect();
+        let needed = match services {
+            _ if names.is_empty() => Ok(names),
+            _ if is_detached => Err("this node's membership is not in force".to_owned()),
+            Some(services) => services.needed(names).await,
+            None => Ok(Vec::new()),
         };
-        match services
-            .needed(candidates.iter().map(|volume| volume.name.clone()).collect())
-            .await
-        {
+        match needed {
             Ok(needed) => needed.into_iter().collect(),
             Err(error) => {
                 tracing::warn!(error, "could not query the volumes that services need");

@@ -13,6 +13,7 @@ use shoal_api_wire::dispatcher::{
 };
 use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_node_core_cluster::lease;
+use shoal_node_core_cluster::volumes::records;
 use shoal_node_core_host::task::volumes;
 use shoal_raft_objects::{AttachedContainer, StandbyReport, codec};
 use std::sync::Arc;
@@ -79,7 +80,8 @@ impl Dispatcher for Service {
         let node = node.ok_or_else(|| Status::failed_precondition("the managers do not know this node"))?;
         let bound = shoal_node_core_cluster::volumes::bound_by_path(&state);
         let asked = request.into_inner().names.into_iter();
-        let (mut names, others): (Vec<_>, Vec<_>) = asked.partition(|name| bound.contains(name));
+        let (mut names, others): (Vec<_>, Vec<_>) =
+            asked.partition(|name| bound.contains(name) || records::is_displaced(&state, name, &node.id));
         names.extend(volumes::needed(
             state.services().iter().map(|service| &**service),
             node,

@@ -194,6 +194,11 @@ impl Swarm {
         Ok(())
     }
 
+    /// Whether this node has a membership that is not in force: it was removed, is locked, or could not resume.
+    pub fn is_detached(&self) -> bool {
+        self.inner.failure.lock().is_some()
+    }
+
     fn membership(&self) -> Option<Arc<Membership>> {
         self.inner.membership.read().clone()
     }

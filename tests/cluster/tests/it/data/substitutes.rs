@@ -256,3 +256,73 @@ fn backups_continue_without_the_member_that_had_the_label() {
     );
     shoal(host, "backup run app_web", 1, &[]);
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn no_prune_removes_a_copy_that_other_data_has_displaced() {
+    let mut c = Cluster::form(1, 1);
+    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
+    let create = format!(
+        "service create -d --no-resolve-image --name db --constraint node.role==worker --stop-signal KILL \
+         --mount src=data,dst=/d --mount src=given,dst=/e --mount src=live,dst=/f {IMAGE}"
+    );
+    sh(manager, &create, "echo start >> /d/log; exec sleep 999");
+    let data = worker.data_root().join("volumes/data/_data");
+    await_starts(&data, 1);
+    eventually("the copy is recorded", LIMIT, || {
+        (shoal(manager, "volume where --format {{.State}} data", 0, &[]) == "current").then_some(())
+    });
+    ok(manager, "service rm db");
+    eventually("the task is removed", LIMIT, || {
+        let tasks = ok(manager, &format!("node ps -q {}", name(worker)));
+        (ok(worker, "ps -aq").is_empty() && tasks.is_empty()).then_some(())
+    });
+    ok(manager, "volume create data");
+    shoal(manager, &format!("volume use {}/data", name(manager)), 0, &[]);
+    shoal(manager, "volume release given", 0, &[]);
+    let prune = |worker: &Host| {
+        ok(worker, "volume prune -af");
+        assert_eq!(ok(worker, "volume ls -q"), "data\ngiven");
+    };
+    prune(worker);
+
+    // A lost node is often removed before it returns.
+    c.hosts[1].kill();
+    ok(&c.hosts[0], &format!("node rm --force host{}", c.hosts[1].number));
+    for _ in 0..2 {
+        c.hosts[1].start();
+        eventually("the node has learned of its removal", LIMIT, || {
+            (ok(&c.hosts[1], "info --format {{.Swarm.LocalNodeState}}") == "error").then_some(())
+        });
+        prune(&c.hosts[1]);
+        c.hosts[1].stop();
+    }
+    c.hosts[1].start();
+    ok(&c.hosts[1], "swarm leave --force");
+    has(&ok(&c.hosts[1], "volume prune -af"), "given");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_rename_back_keeps_a_label_that_was_added_meanwhile() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    add_target(host, c.world.dir());
+    let app = Project::new(host, "app", &file("data: ", &[("db", "data:/d")]));
+    app.expect(DEPLOY, 0, &[]);
+    shoal(host, "service scale app_db=0", 0, &[]);
+    app.edit("compose.yaml", "  db:", "  pg:");
+    app.expect(DEPLOY, 0, &[]);
+    shoal(
+        host,
+        "service update -d --label-add shoal.backup=store app_pg",
+        0,
+        &[],
+    );
+    app.edit("compose.yaml", "  pg:", "  db:");
+    for _ in 0..2 {
+        app.expect(&format!("{DEPLOY} --prune"), 0, &[]);
+        shoal(host, "service scale app_db=1", 0, &[]);
+        has(&ok(host, "service inspect app_db"), r#""shoal.backup": "store""#);
+    }
+}

@@ -326,6 +326,7 @@ impl Model {
             let is_arriving = matches!(volume.mark, Some(Mark::Arrived(_))) && self.is_moving();
             if is_needed
                 || is_arriving
+                || records::is_displaced(&state, &name, at)
                 || volume.is_locked()
                 || name.starts_with('/')
                 || self.is_in_use(&name, at)
