@@ -155,6 +155,11 @@ impl Jobs {
                 return Err(JobError::new(FailureKind::Point, "a volume has the name of a dump").into());
             }
         }
+        // A restore ends a running dump, and the files that would be saved without it are half switched.
+        let table = self.engine.volumes.table();
+        if let Some(name) = request.volumes.iter().find(|name| table.is_being_restored(name)) {
+            return Err(JobError::new(FailureKind::Point, format!("{name} is being restored")).into());
+        }
         // The default of one part must not give way beyond the label of another.
         let has_label = parts
             .iter()
