@@ -171,6 +171,8 @@ async fn serve_with(
         timing: Default::default(),
     })
     .await;
+    let membership = swarm.clone();
+    engine.volumes.keep_while(move || membership.is_detached());
     tokio::spawn(limit_wait_for_names(engine.overlays.clone()));
     let warnings = Warnings::default();
     let mut backends = backends(
@@ -200,6 +202,7 @@ async fn serve_with(
         points.clone(),
         swarm.clone(),
         &config.data_root,
+        &config.exec_root,
         [&proxies.http, &proxies.https, &proxies.no].map(String::clone),
     );
     backends.backup_jobs = Some(Arc::new(backup_jobs.clone()));

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 pub const STANDBY_VERSION: &str = "standby";
 /// Has the kept versions of host folders. It is beside a folder, or inside one that is a mount point.
 pub const KEPT_DIRECTORY: &str = ".shoal-kept";
+/// Begins the error of a restore whose node cannot read or write the data's disk.
+pub const DISK_FAILED: &str = "the data's disk has failed";
 const KEPT_PREFIX: &str = "kept-";
 
 /// Body of `POST /shoal/data/restore`.
@@ -67,6 +69,9 @@ pub struct KeptCopy {
 }
 
 impl KeptCopy {
+    /// The reason of a copy that was in a restore's way, and had not been live.
+    pub const OUTDATED: &str = "outdated";
+
     pub fn version(&self) -> String {
         format!("{KEPT_PREFIX}{}", self.until)
     }
@@ -86,7 +91,13 @@ pub enum VersionJob {
         id: i64,
         fill: Fill,
     },
-    /// Does the same once the services have stopped, for a fill that has reported `deferred`.
+    /// Refuses unless all snapshots that are to discard the live data fit in its place.
+    CheckRoom {
+        id: i64,
+        /// The node must have space for new tasks afterwards.
+        starts_tasks: bool,
+    },
+    /// Fills them once the services have stopped, for a fill that has reported `deferred`.
     FillStopped {
         id: i64,
         fill: Fill,
@@ -148,6 +159,8 @@ pub struct Fill {
     pub replace: Replace,
     /// The folders whose present files belong to the restored services. Any other must be absent or empty.
     pub own_folders: Vec<String>,
+    /// The names whose present files on the node are not the live data. They are kept as a version of their own.
+    pub outdated: Vec<String>,
     /// The stack or project in the managers' records. A leader of 0.4.0 sends none.
     pub stack: Option<String>,
     /// The volumes are labelled for `stack`, and the version stays as it is.

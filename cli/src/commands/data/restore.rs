@@ -150,5 +150,15 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             false => "The live data will be kept. Restore?",
         })?;
     }
-    follow_job(s, &route, request, LOST).await
+    let before = std::env::current_dir().ok();
+    let result = follow_job(s, &route, request, LOST).await;
+    if let Some(before) = before
+        && std::env::current_dir().ok().as_ref() != Some(&before)
+    {
+        eprintln!(
+            "WARNING: your working directory was replaced, and your shell is still in the old one: run `cd {}`",
+            before.display()
+        );
+    }
+    result
 }

@@ -24,13 +24,16 @@ impl Jobs {
         points: Points,
         swarm: Swarm,
         data_root: &Path,
+        exec_root: &Path,
         proxies: [String; 3],
     ) -> Self {
+        let mut restic = Restic::new(data_root.join("tmp"), proxies);
+        restic.spare_tmp = Some(exec_root.to_owned());
         Self {
             engine: Arc::new(engine.clone()),
             points,
             swarm,
-            restic: Restic::new(data_root.join("tmp"), proxies),
+            restic,
         }
     }
 

@@ -84,7 +84,13 @@ impl Scheduler {
     ) -> Result<(JobReport, String), JobError> {
         let (mut nodes, mut first_error) = (self.nodes(), None);
         nodes.retain(|node| self.keys_for(&node.id, target, Key::Backup(source)).is_ok());
-        nodes.sort_by_key(|node| (node.down, node.id != source.subject.node_id));
+        nodes.sort_by_cached_key(|node| {
+            (
+                node.down,
+                self.has_hung_disk(&node.id),
+                node.id != source.subject.node_id,
+            )
+        });
         for node in nodes.into_iter().take(ATTEMPTS_MAX) {
             let job = Job {
                 repository: self.keys_for(&node.id, target, Key::Backup(source))?,

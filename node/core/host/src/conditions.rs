@@ -59,6 +59,11 @@ pub struct Space {
     pub read_only: bool,
 }
 
+/// The free bytes with which a file system of this size stops counting as full.
+pub fn bytes_to_recover(total: u64) -> u64 {
+    (total / FULL_DIVISOR).min(FULL_BYTES_MAX) * 2
+}
+
 impl Space {
     fn fault(&self, margin: u64) -> Option<String> {
         let is_short = |free: u64, total: u64, max: u64| free < (total / FULL_DIVISOR).min(max) * margin;

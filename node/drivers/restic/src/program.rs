@@ -10,6 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 
+/// With less free space, restic runs without a cache.
+const CACHE_BYTES_MIN: u64 = 32 << 20;
+
 #[derive(Clone)]
 pub struct Restic {
     bundled: Option<PathBuf>,
@@ -17,6 +20,8 @@ pub struct Restic {
     fallback: PathBuf,
     /// For caches and temporary files. The caller empties it at each start.
     pub tmp: PathBuf,
+    /// Takes its place while that disk is full or has failed. It may be in memory, so it gets no cache.
+    pub spare_tmp: Option<PathBuf>,
     /// The values of `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
     pub proxies: [String; 3],
     /// A run that makes no progress for this long is ended.
@@ -29,6 +34,7 @@ impl Restic {
             bundled: std::env::current_exe().ok().and_then(|own| bundled_with(&own)),
             fallback: "restic".into(),
             tmp,
+            spare_tmp: None,
             proxies,
             stall_timeout: Duration::from_secs(90),
         }
@@ -50,6 +56,20 @@ impl Restic {
         created
             .map(Arc::new)
             .map_err(local("create a temporary directory"))
+    }
+
+    /// As [`Self::scratch`], and whether it has room for a cache. A restore must also work on a full disk.
+    pub(crate) fn scratch_or_spare(&self) -> Result<(Arc<TempDir>, bool)> {
+        let is_short = rustix::fs::statvfs(&self.tmp)
+            .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < CACHE_BYTES_MIN);
+        let usual = self.scratch();
+        let spare = self.spare_tmp.as_ref().filter(|_| is_short || usual.is_err());
+        match spare
+            .and_then(|spare| TempDir::with_prefix_in("restic-", std::path::absolute(spare).ok()?).ok())
+        {
+            Some(spare) => Ok((Arc::new(spare), false)),
+            None => Ok((usual?, true)),
+        }
     }
 
     pub(crate) fn command(&self) -> Command {

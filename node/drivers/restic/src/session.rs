@@ -30,6 +30,7 @@ pub struct Session {
     version: String,
     repository: Repository,
     pub(crate) scratch: Arc<TempDir>,
+    has_cache: bool,
 }
 
 impl Session {
@@ -44,7 +45,7 @@ impl Session {
             return Err(JobError::new(FailureKind::Config, message));
         }
         let version = restic.version().await?;
-        let scratch = restic.scratch()?;
+        let (scratch, has_cache) = restic.scratch_or_spare()?;
         let written = tokio::fs::write(scratch.path().join(CA_FILE), &credentials.ca_certificate).await;
         written.map_err(local("write the CA certificate"))?;
         Ok(Self {
@@ -52,6 +53,7 @@ impl Session {
             version,
             repository: repository.clone(),
             scratch,
+            has_cache,
         })
     }
 
@@ -226,6 +228,7 @@ impl Session {
     fn command(&self, args: &[&str]) -> Command {
         let (credentials, scratch) = (&self.repository.credentials, self.scratch.path());
         let mut command = self.restic.command();
+        command.args((!self.has_cache).then_some("--no-cache"));
         command.arg("--quiet").args(args).envs([
             ("RESTIC_REPOSITORY", &self.url()),
             ("RESTIC_PASSWORD", &self.repository.password.0),

@@ -237,6 +237,11 @@ impl Volumes {
         self.unlist(name).map(delete_later)
     }
 
+    /// As [`Self::remove`], but returns only when the files are deleted.
+    pub fn remove_now(&self, name: &str) -> Result<()> {
+        self.unlist(name).map(|trash| delete(&trash))
+    }
+
     /// Takes its name from a volume, and returns its directory.
     fn unlist(&self, name: &str) -> Result<PathBuf> {
         let mut known = self.known.lock();
@@ -388,21 +393,23 @@ impl Volumes {
 
 fn delete_later(path: PathBuf) {
     let thread = std::thread::Builder::new().name("volume-delete".into());
-    let spawned = thread.spawn(move || {
-        // What is mounted over a volume is not ours to delete.
-        let data = path.join("_data");
-        if mounting::is_mounted(&data).unwrap_or(false) && mounting::detach(&data).is_err()
-            || mounting::is_mounted(&data).unwrap_or(false)
-        {
-            tracing::warn!("could not remove {}: it is still mounted", data.display());
-            return;
-        }
-        if let Err(error) = file::remove_directory(&path) {
-            // Tried again at the next start.
-            tracing::warn!("could not remove {}: {error}", path.display());
-        }
-    });
+    let spawned = thread.spawn(move || delete(&path));
     if let Err(error) = spawned {
         tracing::warn!("could not start a thread to delete a volume: {error}");
+    }
+}
+
+fn delete(path: &Path) {
+    // What is mounted over a volume is not ours to delete.
+    let data = path.join("_data");
+    if mounting::is_mounted(&data).unwrap_or(false) && mounting::detach(&data).is_err()
+        || mounting::is_mounted(&data).unwrap_or(false)
+    {
+        tracing::warn!("could not remove {}: it is still mounted", data.display());
+        return;
+    }
+    if let Err(error) = file::remove_directory(path) {
+        // Tried again at the next start.
+        tracing::warn!("could not remove {}: {error}", path.display());
     }
 }

@@ -198,7 +198,8 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         foreign,
         registry.clone(),
         events.clone(),
-    );
+    )
+    .with_exec_root(&config.exec_root);
     let networks = shoal_node_networks::open(
         home.sid(),
         &config.data_root,

@@ -38,6 +38,21 @@ impl VolumeTable {
         }
     }
 
+    /// The containers, also stopped ones, that mount a host folder or a part of it.
+    pub(crate) fn containers_inside(&self, path: &str) -> Vec<Container> {
+        let reach = self.reach(&[path.to_owned()]);
+        let mut users = self.containers.with_mount(&|_| true);
+        // Only a writable mount counts from above.
+        let is_inside = |point: &MountPoint| {
+            reach.includes(&MountPoint {
+                rw: false,
+                ..point.clone()
+            })
+        };
+        users.retain(|user| user.mounts.points.iter().any(is_inside));
+        users
+    }
+
     /// The running containers that reach the data through one of the mounts that `counts`.
     pub(crate) fn running_with(&self, name: &str, counts: fn(&MountPoint) -> bool) -> Vec<Container> {
         let reach = self.reach(&[name.to_owned()]);

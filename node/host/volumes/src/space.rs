@@ -2,7 +2,8 @@
 
 use crate::error::{Error, Result, failed};
 use crate::table::VolumeTable;
-use rustix::fs::StatVfs;
+use rustix::fs::{Mode, OFlags, StatVfs};
+use shoal_node_core_host::task::storage_error;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -25,17 +26,26 @@ impl VolumeTable {
     }
 
     pub(crate) fn check_spare(&self, bytes: u64) -> Result<()> {
-        check(bytes, self.spare_bytes()?, "beyond the node's reserve")
+        check_spare_at(self.driver().root(), bytes)
     }
 
     /// Fails the stream once writing it to disk would use the reserve.
     pub(crate) fn within_spare<R: Read>(&self, source: R) -> WithinSpare<'_, R> {
-        WithinSpare {
-            table: self,
-            source,
-            allowed: 0,
-        }
+        within_spare_at(self.driver().root(), source)
     }
+}
+
+/// As [`VolumeTable::within_spare`], for the file system of `place`.
+pub(crate) fn within_spare_at<R: Read>(place: &Path, source: R) -> WithinSpare<'_, R> {
+    WithinSpare {
+        place,
+        source,
+        allowed: 0,
+    }
+}
+
+pub(crate) fn check_spare_at(place: &Path, bytes: u64) -> Result<()> {
+    check(bytes, spare_at(place)?, "beyond the node's reserve")
 }
 
 /// As [`VolumeTable::spare_bytes`], for the file system of `path`.
@@ -61,7 +71,26 @@ pub(crate) fn check_quota(directory: &Path, bytes: u64) -> Result<()> {
     )
 }
 
-fn measure(path: &Path) -> Result<StatVfs> {
+/// Fails if the disk of `directory` is read-only or returns I/O errors. The test file has no name.
+pub(crate) fn check_working(directory: &Path) -> Result<()> {
+    let write = || {
+        let file = rustix::fs::open(
+            directory,
+            OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC,
+            Mode::RUSR,
+        )?;
+        rustix::io::write(&file, b"\n")?;
+        rustix::fs::fdatasync(&file)
+    };
+    match write().map_err(io::Error::from) {
+        Err(error) if storage_error::is_failure(&error.to_string()) => {
+            Err(crate::error::io("write to", directory.display())(error))
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn measure(path: &Path) -> Result<StatVfs> {
     rustix::fs::statvfs(path).map_err(|e| failed("measure the free space", e))
 }
 
@@ -77,7 +106,7 @@ fn check(needed: u64, free: u64, scope: &str) -> Result<()> {
 }
 
 pub(crate) struct WithinSpare<'a, R> {
-    table: &'a VolumeTable,
+    place: &'a Path,
     source: R,
     /// Until the next check.
     allowed: usize,
@@ -86,9 +115,7 @@ pub(crate) struct WithinSpare<'a, R> {
 impl<R: Read> Read for WithinSpare<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.allowed == 0 {
-            self.table
-                .check_spare(CHECK_BYTES as u64)
-                .map_err(io::Error::other)?;
+            check_spare_at(self.place, CHECK_BYTES as u64).map_err(io::Error::other)?;
             self.allowed = CHECK_BYTES;
         }
         let count = self.source.read(buffer)?;

@@ -31,6 +31,8 @@ pub struct VolumeTable {
     pub(super) locks: Arc<Locks>,
     pub(super) sessions: Arc<Sessions>,
     pub(super) standby_turns: Arc<crate::standby::Turns>,
+    /// For the journals of restores that a full disk refuses.
+    pub(super) spare_journals: Option<Arc<PathBuf>>,
 }
 
 /// The driver of volumes that are directories of ours.
@@ -104,11 +106,22 @@ impl VolumeTable {
             locks: Arc::default(),
             sessions: Arc::default(),
             standby_turns: Arc::default(),
+            spare_journals: None,
         };
-        if let Err(error) = table.lock_restored() {
+        table.with_restores_locked()
+    }
+
+    /// Lets a restore discard live data on a full disk.
+    pub fn with_exec_root(mut self, exec_root: &std::path::Path) -> Self {
+        self.spare_journals = Some(Arc::new(exec_root.join("restores")));
+        self.with_restores_locked()
+    }
+
+    fn with_restores_locked(self) -> Self {
+        if let Err(error) = self.lock_restored() {
             tracing::warn!(%error, "could not lock the data of unfinished restores");
         }
-        table
+        self
     }
 
     pub fn driver(&self) -> &Driver {

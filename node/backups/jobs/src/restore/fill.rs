@@ -113,6 +113,10 @@ impl Jobs {
         if let Err(error) = on_disk(self.table(), move |table| table.expire_kept(bytes)).await {
             tracing::warn!(%error, "could not remove the kept versions that expire");
         }
+        let is_blocked = |copy: &&NewCopy| fill.replace != Replace::Discard && copy.spare_bytes() == Ok(0);
+        if let Some(copy) = copies.iter().find(is_blocked) {
+            return Err(no_room(copy));
+        }
         let deferred: Vec<_> = copies
             .extract_if(.., |copy| copy.is_deferred && !has_stopped)
             .collect();
@@ -125,7 +129,7 @@ impl Jobs {
                     verified.map_err(|error| error.context("could not verify the snapshot"))?,
                 );
             }
-            on_disk(restoring, move |restoring| restoring.check_room(&sizes)).await?;
+            on_disk(restoring, move |restoring| restoring.set_sizes(&sizes)).await?;
         }
         let prepared = copies.clone();
         on_disk(restoring, move |restoring| {
@@ -136,15 +140,15 @@ impl Jobs {
             let Some((directory, root)) = sources.remove(&copy.name) else {
                 continue;
             };
-            tokio::select! {
-                restored = session.restore(id, &directory, &fill.path, &copy.directory) => restored.map_err(|error| {
-                    match error.message.contains("no space left") || copy.spare_bytes() == Ok(0) {
-                        true => no_room(&copy, fill),
-                        false => error,
-                    }
-                })?,
+            let restored = tokio::select! {
+                restored = session.restore(id, &directory, &fill.path, &copy.directory) => restored,
                 // The only data may have used the reserve before.
-                () = disk_full(&copy), if fill.replace != Replace::Discard => return Err(no_room(&copy, fill)),
+                () = disk_full(&copy), if fill.replace != Replace::Discard => return Err(no_room(&copy)),
+            };
+            if let Err(error) = restored {
+                on_disk(&copy, NewCopy::check_disk).await?;
+                let is_full = error.message.contains("no space left") || copy.spare_bytes() == Ok(0);
+                return Err(if is_full { no_room(&copy) } else { error });
             }
             if !fill.path.is_empty() {
                 let head = head_of(&copy.directory.join(base_name(&fill.path))).await;
@@ -215,6 +219,7 @@ fn wanted(fill: &Fill, name: &str, mut saved: Wanted) -> Wanted {
     let is_foreign = name.starts_with('/') && !fill.own_folders.iter().any(|own| own == name);
     Wanted {
         name: name.to_owned(),
+        is_outdated: fill.outdated.iter().any(|other| other == name),
         path: if fill.is_beside {
             String::new()
         } else {
@@ -251,14 +256,11 @@ async fn disk_full(copy: &NewCopy) {
     }
 }
 
-fn no_room(copy: &NewCopy, fill: &Fill) -> JobError {
-    let mut message = format!(
-        "no space left for a new copy of {}, apart from the reserve for running containers: free some (`shoal data ls` lists the \
-         kept versions), or restore to another node with --node",
+/// The leader adds the commands that help.
+fn no_room(copy: &NewCopy) -> JobError {
+    let message = format!(
+        "no space left for a new copy of {}, apart from the reserve for running containers",
         copy.name
     );
-    if matches!(fill.replace, Replace::Keep | Replace::Expire) && fill.path.is_empty() {
-        message += "; `shoal data restore --discard-live` verifies the snapshot, and then deletes the live data first";
-    }
     JobError::new(FailureKind::Other, message)
 }

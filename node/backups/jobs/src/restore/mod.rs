@@ -8,8 +8,9 @@ use crate::error::{Result, blocking, failed};
 use crate::jobs::find;
 use shoal_api_backend::{self as backend, Class, Containers};
 use shoal_api_types::backup::{
-    FailureKind, Fill, JobError, JobReport, Origin, Replace, Repository, VersionJob,
+    DISK_FAILED, FailureKind, Fill, JobError, JobReport, Origin, Replace, Repository, VersionJob,
 };
+use shoal_node_core_host::task::storage_error;
 use shoal_node_volumes::{Restoring, VolumeTable};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,6 +35,10 @@ impl Jobs {
                 versions.deferred = self
                     .fill(&self.handle(Some(id)).await?, repository, fill, false)
                     .await?;
+            }
+            VersionJob::CheckRoom { id, starts_tasks } => {
+                let restoring = self.handle(Some(id)).await?;
+                on_disk(&restoring, move |restoring| restoring.check_room(starts_tasks)).await?;
             }
             VersionJob::FillStopped { id, fill } => {
                 let restoring = self.handle(Some(id)).await?;
@@ -95,6 +100,7 @@ impl Jobs {
             path: String::new(),
             replace: if force { Replace::Expire } else { Replace::Refuse },
             own_folders: Vec::new(),
+            outdated: Vec::new(),
             stack,
             is_beside: false,
             stops: false,
@@ -287,6 +293,9 @@ fn unless_needless(result: backend::Result<()>) -> Option<backend::Error> {
 fn refusal(error: backend::Error) -> JobError {
     match error.message.ends_with("is not empty") {
         true => JobError::new(FailureKind::NotEmpty, error.message),
+        false if storage_error::is_failure(&error.message) => {
+            JobError::new(FailureKind::Other, format!("{DISK_FAILED}: {}", error.message))
+        }
         false => JobError::new(FailureKind::Other, error.message),
     }
 }

@@ -18,6 +18,7 @@ use shoal_raft_objects::Service;
 use shoal_raft_objects::standby::Phase;
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -86,43 +87,64 @@ pub(super) fn how_to_load(state: &State, dump: &Choice) -> String {
     text + &format!("\n  shoal exec -i {container} CLIENT <dump    # CLIENT: psql -U postgres, mysql, ...")
 }
 
+/// Names, before anything changes, the present mounts that a version lacks, and its volumes that are no longer mounted.
+pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Progress) {
+    let mut seen = BTreeSet::new();
+    for choice in chosen
+        .iter()
+        .filter(|choice| order.is_whole() && choice.path.is_empty())
+    {
+        let (name, subject) = (&choice.name, &choice.subject);
+        if !seen.insert((name, &subject.node_id)) {
+            continue;
+        }
+        // A standby's copy and a snapshot may each have a part.
+        let parts = chosen.iter().filter(|other| other.name == *name);
+        let (restored, unmounted): (Vec<_>, Vec<_>) = parts
+            .flat_map(|part| &part.items)
+            .partition(|item| order.mounts(choice, item));
+        let version = choice.backup.as_ref().map_or("version", |_| "snapshot");
+        let absent =
+            items(subject).filter(|item| !restored.iter().any(|own| Path::new(item).starts_with(own)));
+        // Data that was missing counts as skipped until the next backup.
+        let skipped = subject.skipped.iter().filter(|what| {
+            !restored
+                .iter()
+                .any(|name| [format!("host path {name}"), format!("volume {name}")].contains(what))
+        });
+        for missing in absent.chain(skipped) {
+            progress.report(
+                name,
+                format!("WARNING: {missing} is not in this {version}, and is not restored"),
+            );
+        }
+        let has_mounts = items(subject).next().is_some();
+        for volume in unmounted
+            .iter()
+            .filter(|item| has_mounts && !item.starts_with('/'))
+        {
+            progress.report(
+                name,
+                format!("WARNING: {volume} is in this {version}, but {name} no longer mounts it, and will not see its files"),
+            );
+        }
+    }
+}
+
 impl Scheduler {
-    /// Names what the step's version lacks, and fails if a task will wait for that.
+    /// Fails if a task will wait for data that the step's version lacks.
     pub(super) fn check_step(
         &self,
         order: &Order,
         plan: &RestorePlan,
         step: &RestoreStep,
         outcome: &mut Outcome,
-        progress: &Progress,
     ) -> Result<()> {
         let subject = &step.subject;
         let parts = plan.steps.iter().filter(|other| other.name == step.name);
         let names = Vec::from_iter(parts.flat_map(|part| part.fill.names.keys().cloned()));
         if !order.is_whole() || !step.fill.path.is_empty() {
             return Ok(());
-        }
-        let absent = items(subject).filter(|item| {
-            !names
-                .iter()
-                .any(|name| std::path::Path::new(item).starts_with(name))
-        });
-        let version = if step.target.is_empty() {
-            "version"
-        } else {
-            "snapshot"
-        };
-        // Data that was missing counts as skipped until the next backup.
-        let skipped = subject.skipped.iter().filter(|what| {
-            !names
-                .iter()
-                .any(|name| [format!("host path {name}"), format!("volume {name}")].contains(what))
-        });
-        for missing in absent.chain(skipped) {
-            progress.report(
-                &step.name,
-                format!("WARNING: {missing} is not in this {version}, and was not restored"),
-            );
         }
         let Some(state) = self.state()?.filter(|_| subject.kind == SourceKind::Service) else {
             return Ok(());

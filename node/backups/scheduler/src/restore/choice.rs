@@ -243,10 +243,10 @@ impl Scheduler {
 }
 
 fn of_kept(order: &Order, mut copies: Vec<KeptCopy>) -> Result<Vec<Choice>> {
-    // A standby's copy may have been set aside in the same second as the live data, which is newer.
-    if copies.iter().any(|copy| !copy.reason.is_empty()) {
-        copies.retain(|copy| !copy.reason.is_empty());
-    }
+    // A standby's or an outdated copy may have the same time as the live data, which is newer.
+    let rank = |copy: &KeptCopy| (!copy.reason.is_empty(), copy.reason != KeptCopy::OUTDATED);
+    let best = copies.iter().map(rank).max();
+    copies.retain(|copy| Some(rank(copy)) == best);
     let mut all: Vec<Choice> = Vec::new();
     for copy in &copies {
         // A set that is on another node has moved, unless that node has its own copy.

@@ -8,6 +8,7 @@
 mod application;
 mod choice;
 mod content;
+mod disks;
 mod fill;
 mod meaning;
 mod placement;
@@ -68,6 +69,12 @@ impl Order {
         !self.is_beside() && self.request.path.is_empty() && self.meaning.item.is_none()
     }
 
+    /// Whether the volume or folder is among the present mounts of the choice's services or containers.
+    fn mounts(&self, choice: &choice::Choice, item: &str) -> bool {
+        let mut subjects = self.meaning.sets.iter().map(|set| &set.subject);
+        meaning::has(&choice.subject, item) || subjects.any(|subject| meaning::has(subject, item))
+    }
+
     fn stops(&self) -> bool {
         self.is_managed && !self.is_beside()
     }
@@ -113,7 +120,7 @@ impl Scheduler {
             _ if self.swarm.is_single_host() => return Err(Error::invalid("--node needs a swarm")),
             name => self.swarm.nodes(&[name]).await?.pop(),
         };
-        self.discover().await?;
+        disks::unless_full(self.discover().await)?;
         let meaning = self.meaning_of(&request).await?;
         Ok(Order {
             request,
@@ -142,7 +149,7 @@ impl Scheduler {
                         "waiting for another restore to end",
                     );
                     let running = this.restores.begin(keys).await;
-                    this.discover().await?;
+                    disks::unless_full(this.discover().await)?;
                     order.meaning = this.meaning_of(&order.request).await?;
                     running
                 }
@@ -171,6 +178,7 @@ impl Scheduler {
             failed,
         } = self.choose(order, progress).await?;
         progress.conclude("restore", failed)?;
+        application::warn_of_mismatch(order, &chosen, progress);
         for choice in &chosen {
             self.fill(
                 order,
@@ -241,11 +249,12 @@ impl Scheduler {
         if order.is_managed && !failed.is_empty() {
             return progress.conclude("restore", failed).map(|()| outcome);
         }
+        application::warn_of_mismatch(order, &chosen, progress);
         for batch in chosen.chunks(if order.is_managed { usize::MAX } else { 1 }) {
             if let Err(error) = Box::pin(self.restore_together(order, batch, &mut outcome, progress)).await {
                 failed.push((
                     if order.is_managed { name } else { &batch[0].name }.clone(),
-                    Err(error),
+                    Err(self.with_remedies(order, batch, error)),
                 ));
             }
             order.restored_folders.append(&mut outcome.folders);

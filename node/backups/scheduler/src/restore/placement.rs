@@ -2,12 +2,13 @@
 
 use super::Order;
 use super::choice::Choice;
-use super::meaning::{has, items};
+use super::meaning::items;
 use crate::Scheduler;
 use crate::progress::Progress;
 use shoal_api_backend::{ClusterNode, Error, Result};
-use shoal_api_types::backup::{RestorePlan, RestoreStep, SourceKind};
+use shoal_api_types::backup::{RestorePlan, RestoreStep, STANDBY_VERSION, SourceKind};
 use shoal_node_core_backup::restoring;
+use shoal_node_core_cluster::scheduler::filter::disk;
 use shoal_node_core_cluster::volumes::records;
 use shoal_node_core_cluster::volumes::restore::Restore;
 use shoal_raft_objects::{CopyState, NodeId};
@@ -17,12 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 type Destination = (ClusterNode, BTreeMap<String, String>);
 
 impl Scheduler {
-    /// Best first. Refuses if the services would keep running on, or start again with, their old data.
+    /// Best first. Refuses if the services would keep running on, or start again with, their old data. With `leaves`, omits the node
+    /// that has the data, because its disk has failed.
     pub(super) async fn destinations(
         &self,
         order: &Order,
         choice: &Choice,
         plan: &RestorePlan,
+        leaves: bool,
         progress: &Progress,
     ) -> Result<Vec<Destination>> {
         let (subject, state) = (
@@ -30,9 +33,7 @@ impl Scheduler {
             self.state()?
                 .filter(|_| choice.subject.kind == SourceKind::Service),
         );
-        let is_mounted = |item: &String| {
-            has(subject, item) || order.meaning.sets.iter().any(|set| has(&set.subject, item))
-        };
+        let is_mounted = |item: &String| order.mounts(choice, item);
         // A node has written the snapshot, so only the managers' records can tell which host paths it may fill.
         let (wanted, strays): (Vec<String>, Vec<String>) = choice
             .items
@@ -44,7 +45,7 @@ impl Scheduler {
             || (is_active && items(subject).next().is_some() && !wanted.iter().any(is_mounted))
         {
             return Err(Error::conflict(format!(
-                "the snapshot has {}, but {} now mounts {}: change its mounts first",
+                "the snapshot has {}, but {} now mounts {}: change its mounts first, or fetch a copy with --as",
                 choice.items.join(", "),
                 subject.owner,
                 Vec::from_iter(items(subject).cloned()).join(", ")
@@ -68,11 +69,29 @@ impl Scheduler {
             self.nodes(),
         );
         let fixed = fixed_node(order, choice)?.map(NodeId::from);
-        let suitable = restore
-            .nodes(fixed.as_ref())
-            .map_err(Error::conflict)?
-            .into_iter();
+        let mut suitable = restore.nodes(fixed.as_ref()).map_err(Error::conflict)?;
+        if leaves && suitable.iter().any(|node| node.id.as_str() == subject.node_id) {
+            let others = state
+                .nodes()
+                .iter()
+                .filter(|node| node.id.as_str() != subject.node_id);
+            suitable = others
+                .flat_map(|node| restore.nodes(Some(&node.id)).unwrap_or_default())
+                .collect();
+            suitable.retain(|node| disk::fault(node).is_none());
+            suitable.sort_by_cached_key(|node| {
+                let held = state.volumes().iter().filter(|copy| copy.node == node.id);
+                (!node.is_schedulable(), held.count())
+            });
+            if suitable.is_empty() {
+                return Err(Error::conflict(
+                    "no other node with a working disk meets its constraints",
+                ));
+            }
+        }
+        suitable.sort_by_key(|node| disk::fault(node).is_some());
         let mut all: Vec<Destination> = suitable
+            .into_iter()
             .filter_map(|node| {
                 Some((
                     nodes.iter().find(|known| known.id == node.id.as_str())?.clone(),
@@ -98,19 +117,27 @@ impl Scheduler {
                 planned().filter(|_| node.name != subject.node).count(),
             )
         });
-        let is_alive = nodes.iter().any(|node| node.id == subject.node_id && !node.down);
-        match all.first() {
-            Some((node, _))
-                if order.is_managed && is_alive && restore.check_whole(&node.id.as_str().into()).is_err() =>
-            {
-                Err(Error::conflict(format!(
-                    "this version has only {}, and {} lacks the rest of the data: move the service there first, or use --as",
-                    wanted.join(", "),
-                    node.name
-                )))
+        let is_alive = !leaves && nodes.iter().any(|node| node.id == subject.node_id && !node.down);
+        if let Some((node, _)) = all.first()
+            && restore.check_whole(&node.id.as_str().into()).is_err()
+        {
+            let gap = format!(
+                "this version has only {}, and {} lacks the rest of the data",
+                wanted.join(", "),
+                node.name
+            );
+            if order.is_managed && is_alive {
+                return Err(Error::conflict(format!(
+                    "{gap}: move the service there first, or use --as"
+                )));
+            } else if order.is_whole() && order.request.version != STANDBY_VERSION {
+                progress.report(
+                    &choice.name,
+                    format!("WARNING: {gap}, so a task will wait for that"),
+                );
             }
-            _ => Ok(all),
         }
+        Ok(all)
     }
 
     async fn node_of_containers(

@@ -1,13 +1,15 @@
 //! Stops the services, switches each node to the new copies, and starts the services again. Any leader can repeat that.
 
 use super::choice::Choice;
+use super::disks::unless_full;
 use super::{Order, Outcome};
 use crate::Scheduler;
 use crate::progress::Progress;
 use crate::turns::Work;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::backup::{
-    Job, JobReport, Operation, Origin, Replace, RestorePlan, RestoreStep, Source, SourceKind, VersionJob,
+    DISK_FAILED, FailureKind, Job, JobError, JobReport, KeptCopy, Operation, Origin, Replace, RestorePlan,
+    RestoreStep, Source, SourceKind, VersionJob,
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::{records, restoring};
@@ -52,7 +54,7 @@ impl Scheduler {
         }
         plan.steps
             .iter()
-            .try_for_each(|step| self.check_step(order, &plan, step, outcome, progress))
+            .try_for_each(|step| self.check_step(order, &plan, step, outcome))
     }
 
     /// Returns the report of a node that has switched at once, and whether the plan replaces no unfinished one.
@@ -84,6 +86,7 @@ impl Scheduler {
         }
         let state = self.state()?.unwrap_or_default();
         let services = super::application::to_stop(&state, order, plan, progress);
+        self.check_room(&state, plan, !services.is_empty()).await?;
         let is_fresh = !restore_hold::held(&state).any(|(service, _)| services.contains(&service.spec.name));
         if !services.is_empty() {
             self.swarm
@@ -163,7 +166,7 @@ impl Scheduler {
         for step in &plan.steps {
             if step.deferred {
                 *busy = (step.fill.replace == Replace::Discard).then_some(step.node_id.as_str());
-                self.fill_stopped(id, step, progress).await?;
+                self.fill_stopped(plan, step, progress).await?;
                 *is_fresh &= busy.is_none();
             }
         }
@@ -188,18 +191,20 @@ impl Scheduler {
                     .expires
                     .map(|time| format!(", until {time} or a full disk"))
                     .unwrap_or_default();
-                progress.report(
-                    &copy.name,
-                    format!("the replaced data is version {}{until}", copy.version()),
-                );
+                let is_outdated = copy.reason == KeptCopy::OUTDATED;
+                let what = match is_outdated {
+                    true => "the outdated copy that was in the way",
+                    false => "the replaced data",
+                };
+                progress.report(&copy.name, format!("{what} is version {}{until}", copy.version()));
                 if std::path::Path::new(&copy.location).starts_with(&copy.name) {
                     progress.report(
                         &copy.name,
-                        "WARNING: this is a mount point, so containers see the kept version in it as .shoal-kept, which only root can \
-                         read: if that disturbs one, save the version with -o and delete it",
+                        "WARNING: the kept version could not leave this mount point, as for lack of space in the data root, so \
+                         containers see an empty directory .shoal-kept: if that disturbs one, save the version with -o and delete it",
                     );
                 }
-                outcome.kept.push(copy);
+                outcome.kept.extend((!is_outdated).then_some(copy));
             }
             outcome.not_started.extend(report.versions.warnings);
         }
@@ -227,17 +232,13 @@ impl Scheduler {
         }
     }
 
-    async fn fill_stopped(&self, id: i64, step: &RestoreStep, progress: &Progress) -> Result<()> {
+    async fn fill_stopped(&self, plan: &RestorePlan, step: &RestoreStep, progress: &Progress) -> Result<()> {
         let (source, target) = self.reload(&source_of(step)).await?;
         let _turn = progress.wait_for(&self.turns, &source, Work::Read).await;
         let mut status = "downloading the snapshot";
         if step.fill.replace == Replace::Discard {
             status = "the snapshot is intact: deleting the live data, and downloading the snapshot";
-            // Containers have no hold, so this is what reports an interruption.
-            if step.subject.kind == SourceKind::Container && step.latest.is_some() {
-                self.update(&source, records::is_same, |stored| stored.awaits_restore = true)
-                    .await?;
-            }
+            unless_full(self.mark_discarded(plan, step).await)?;
         }
         progress.report(&step.name, status);
         // The node has had these keys for the step's first job.
@@ -252,15 +253,31 @@ impl Scheduler {
         let job = Job {
             repository: repository.map_err(api_error)?,
             operation: Operation::Versions(VersionJob::FillStopped {
-                id,
+                id: plan.id,
                 fill: step.fill.clone(),
             }),
         };
-        self.jobs
-            .run_on(&step.node_id, job)
-            .await
-            .map(drop)
-            .map_err(api_error)
+        let result = self.jobs.run_on(&step.node_id, job).await;
+        if result.is_err() && step.fill.replace == Replace::Discard {
+            // A disk that was full may take the mark now.
+            let _ = self.mark_discarded(plan, step).await;
+        }
+        result.map(drop).map_err(api_error)
+    }
+
+    /// Containers have no hold, so this is what reports an interruption. A node deletes the data of all its steps at once.
+    async fn mark_discarded(&self, plan: &RestorePlan, step: &RestoreStep) -> Result<()> {
+        for other in &plan.steps {
+            if other.node_id == step.node_id
+                && other.subject.kind == SourceKind::Container
+                && other.latest.is_some()
+            {
+                let (source, _) = self.reload(&source_of(other)).await?;
+                self.update(&source, records::is_same, |stored| stored.awaits_restore = true)
+                    .await?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes the step's copies the data of its services and of its backups.
@@ -351,8 +368,20 @@ impl Scheduler {
         {
             return JobReport::default();
         }
-        self.version_job(former, VersionJob::Keep { id: plan.id, names }).await.unwrap_or_else(|error| {
-            progress.report(&step.name, format!("the earlier data stays on {node} as an outdated copy, for `shoal volume use`: {error}"));
+        let kept = match self.has_hung_disk(former) {
+            true => Err(JobError::new(FailureKind::Node, DISK_FAILED)),
+            false => {
+                self.version_job(former, VersionJob::Keep { id: plan.id, names })
+                    .await
+            }
+        };
+        kept.unwrap_or_else(|error| {
+            progress.report(
+                &step.name,
+                format!(
+                    "the earlier data stays on {node} as an outdated copy, for `shoal volume use`: {error}"
+                ),
+            );
             JobReport::default()
         })
     }
@@ -369,7 +398,7 @@ impl Scheduler {
     }
 
     /// Empty if it was removed.
-    fn node_name(&self, id: &str) -> String {
+    pub(super) fn node_name(&self, id: &str) -> String {
         self.nodes()
             .into_iter()
             .find(|node| node.id == id)

@@ -21,6 +21,14 @@ pub fn is_from_system_call(message: &str) -> bool {
         .any(|(number, _)| message.contains(&format!("(os error {number})")))
 }
 
+/// Whether the message names an error that freeing space cannot end. ext4 and XFS turn read-only or unclean after one.
+pub fn is_failure(message: &str) -> bool {
+    let message = message.to_ascii_lowercase();
+    [ERRORS[2].1, ERRORS[3].1, "structure needs cleaning"]
+        .iter()
+        .any(|text| message.contains(text))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

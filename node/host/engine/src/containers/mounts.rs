@@ -8,6 +8,7 @@ use crate::ids;
 use crate::roots::Roots;
 use crate::state::{MountRecord, Record};
 use crate::volumes::{Fill, LOCAL, VolumeRequest, VolumeTable};
+use shoal_api_types::backup::KEPT_DIRECTORY;
 use shoal_api_types::container::{Config, HostConfig};
 use shoal_api_types::mount::{Mount, MountPoint, MountType};
 use shoal_node_core_host::binds::{self, Bind};
@@ -95,6 +96,19 @@ fn check_bind_source(mount: &Mount, roots: &Roots) -> Result<()> {
     }
 }
 
+/// A shell that was in a restored folder is in its kept version, and Compose would bind that as `.`.
+fn check_not_kept(point: &MountPoint) -> Result<()> {
+    let is_kept = Path::new(&point.source).iter().any(|part| part == KEPT_DIRECTORY);
+    match point.kind == MountType::Bind && point.rw && is_kept {
+        true => Err(invalid(format!(
+            "{} is a kept version, which only `shoal data restore` makes live: if a restore has replaced your working directory, \
+             change to it again with `cd \"$PWD\"`; to look at the files, mount them read-only",
+            point.source
+        ))),
+        false => Ok(()),
+    }
+}
+
 impl Resolver<'_> {
     async fn all(&mut self, config: &Config, host: &HostConfig) -> Result<()> {
         // Everything is judged before anything is made.
@@ -118,6 +132,9 @@ impl Resolver<'_> {
         }
         for mount in host.mounts.iter() {
             self.mount(mount).await?;
+        }
+        for mount in &self.out.mounts {
+            check_not_kept(&mount.point)?;
         }
         self.declared_volumes(config, |destination| tmpfs.contains(destination))
             .await

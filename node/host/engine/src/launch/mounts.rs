@@ -5,6 +5,7 @@ use crate::error::{Result, invalid, io, system};
 use crate::roots::Roots;
 use crate::state::{MountRecord, Record};
 use crate::volumes::subpath;
+use shoal_api_types::backup::KEPT_DIRECTORY;
 use shoal_api_types::mount::MountType;
 use shoal_node_core_host::binds;
 use shoal_node_core_host::docker_paths::Source;
@@ -82,6 +83,38 @@ pub fn mounts(
         });
     }
     Ok(out)
+}
+
+/// Empty file systems over the kept versions in bound folders. They are writable, so that a recursive `chown` succeeds.
+pub fn cover_kept(mounts: &mut Vec<Mount>) {
+    let cover = |mount: &Mount| {
+        let Mount::Bind {
+            source,
+            destination,
+            propagation,
+            ..
+        } = mount
+        else {
+            return None;
+        };
+        let place = Path::new(destination).join(KEPT_DIRECTORY);
+        let is_kept = source
+            .join(KEPT_DIRECTORY)
+            .symlink_metadata()
+            .is_ok_and(|found| found.is_dir());
+        let is_mounted = |other: &Mount| Path::new(other.destination()).starts_with(&place);
+        // A shared mount would cover them on the host too.
+        (is_kept && !propagation.ends_with("shared") && !mounts.iter().any(is_mounted)).then(|| {
+            Mount::Tmpfs {
+                destination: place.display().to_string(),
+                options: ["noexec", "nosuid", "nodev", "size=4k", "mode=755"]
+                    .map(String::from)
+                    .into(),
+            }
+        })
+    };
+    let covers: Vec<_> = mounts.iter().filter_map(cover).collect();
+    mounts.extend(covers);
 }
 
 /// Docker's data may have been removed since the container was created.

@@ -128,6 +128,7 @@ impl Preparer {
         let confinement = &*self.confinement;
         let mut out = mounts::mounts(&self.roots, confinement, record, places, Missing::Refused, held)?;
         tmpfs::take_modes(&mut out, image)?;
+        mounts::cover_kept(&mut out);
         out.extend(granted.iter().cloned());
         out.extend(
             self.task_files

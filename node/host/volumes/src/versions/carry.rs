@@ -30,6 +30,22 @@ impl VolumeTable {
         Ok(own.flat_map(|note| note.excluded).collect())
     }
 
+    pub(super) fn live_files(&self, item: &Item) -> PathBuf {
+        let spot = item.spot.as_ref();
+        spot.map_or_else(|| self.path(&item.name), |spot| spot.live.clone())
+    }
+
+    pub(super) fn set_location(&self, copy: &KeptCopy, location: &Path) -> Result<()> {
+        let note = Note {
+            excluded: self.excluded_from(copy)?,
+            copy: KeptCopy {
+                location: location.display().to_string(),
+                ..copy.clone()
+            },
+        };
+        save(&self.note(&copy.name, copy.until), &note)
+    }
+
     /// The kept copies that would move with the item's live files, relative to those.
     pub(super) fn kept_inside(&self, item: &Item) -> Result<Vec<PathBuf>> {
         let notes: Vec<KeptCopy> = records(&self.notes_directory())?;
@@ -47,10 +63,7 @@ impl VolumeTable {
             return Ok(());
         };
         let old = self.files_of(&copy);
-        let live = item
-            .spot
-            .as_ref()
-            .map_or_else(|| self.path(&item.name), |spot| spot.live.clone());
+        let live = self.live_files(item);
         let mut note = Note {
             copy,
             excluded: item.excluded.clone(),

@@ -3,17 +3,14 @@
 use super::hash;
 use super::journal::{Item, Journal, Phase, Restoring};
 use super::spot::{self, shown};
-use crate::data::{archive_error, open};
 use crate::error::{Error, Result, io};
-use crate::space::spare_at;
+use crate::space::{check_working, spare_at};
 use crate::table::{VolumeTable, error};
 use shoal_api_backend::Class;
 use shoal_api_types::backup::Replace;
-use shoal_node_drivers_archive as archive;
 use shoal_node_drivers_volumes::Volumes as Driver;
-use shoal_node_os::{file, tree};
+use shoal_node_os::file;
 use std::collections::BTreeMap;
-use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -27,6 +24,8 @@ pub struct Wanted {
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
     pub replace: Replace,
+    /// Its present files are not the live data, which is on another node.
+    pub is_outdated: bool,
     /// The new data is this entry of the directory that is filled.
     pub entry: Option<String>,
     /// The new data is the kept copy with this time, and nothing is filled.
@@ -48,7 +47,12 @@ impl NewCopy {
     /// The free space beyond the reserve of its file system.
     pub fn spare_bytes(&self) -> Result<u64> {
         // The directory itself would report a volume's size limit.
-        spare_at(existing(self.directory.parent().unwrap_or(&self.directory)))
+        spare_at(above(&self.directory))
+    }
+
+    /// Fails if its disk is read-only or returns I/O errors.
+    pub fn check_disk(&self) -> Result<()> {
+        check_working(above(&self.directory))
     }
 }
 
@@ -109,6 +113,7 @@ impl Restoring {
                 table.journals_directory().join(base)
             }
         };
+        check_working(above(&work))?;
         let returning = wanted
             .kept
             .map(|until| table.kept_copy(name, until))
@@ -128,6 +133,9 @@ impl Restoring {
                 || (spot.as_ref().is_some_and(|spot| spot.is_exposed)
                     && !table.running_with(name, |_| true).is_empty()),
             is_filled: returning.is_some(),
+            is_outdated: wanted.is_outdated,
+            until: 0,
+            bytes: 0,
             is_cleared: false,
             excluded: match &returning {
                 Some(copy) => table.excluded_from(copy)?,
@@ -143,6 +151,7 @@ impl Restoring {
             returning,
         };
         table.check_replaceable(&item)?;
+        super::relocate::check_return(&item)?;
         if item.replace == Replace::Discard && !table.kept_inside(&item)?.is_empty() {
             return Err(Error::conflict(format!(
                 "--discard-live would delete the kept versions inside {}: see `shoal data ls`, and remove them first",
@@ -184,63 +193,19 @@ impl Restoring {
         Ok(())
     }
 
-    /// Refuses unless copies of these sizes fit once the live data is deleted.
-    pub fn check_room(&self, sizes: &BTreeMap<String, u64>) -> Result<()> {
-        let mut disks = BTreeMap::new();
-        for item in self.journal()?.items {
-            let Some(bytes) = sizes.get(&item.name) else {
-                continue;
-            };
-            let live = item
-                .spot
-                .map_or_else(|| self.table.path(&item.name), |spot| spot.live);
-            let place = existing(&item.work);
-            let device = place.metadata().map_err(io("examine", place.display()))?.dev();
-            let (needed, room) = disks.entry(device).or_insert((0, spare_at(place)?));
-            *needed += bytes;
-            *room += match live.symlink_metadata() {
-                Ok(found) if found.is_dir() => tree::size(open(&live)?).map_err(Error::internal)?,
-                found => found.map_or(0, |found| found.len()),
-            };
-        }
-        match disks
-            .into_values()
-            .find(|(needed, room): &(u64, u64)| needed > room)
-        {
-            Some((needed, room)) => Err(Error::conflict(format!(
-                "no space left: the snapshot needs {} MiB, and {} MiB would be free without the live data: free some, or use --node",
-                needed >> 20,
-                room >> 20
-            ))),
-            None => Ok(()),
-        }
-    }
-
-    /// Makes the copies' directories, empty. Deletes the live data of those that are to discard it.
+    /// Makes the copies' directories, empty. If one is to discard its live data, deletes that of the whole restore.
     pub fn prepare(&self, copies: &[NewCopy]) -> Result<()> {
-        let (table, mut journal) = (&self.table, self.journal()?);
-        let mut items = journal.items.clone();
+        let (table, mut items) = (&self.table, self.journal()?.items);
         items.retain(|item| copies.iter().any(|copy| copy.name == item.name));
         for item in items.iter().filter(|item| item.is_deferred) {
             table.check_untouched(item)?;
         }
+        if items.iter().any(|item| item.replace == Replace::Discard) {
+            self.discard_live()?;
+        }
         for item in items {
             let failed = || io("make room for", shown(&item.name, &item.path));
             spot::delete(&item.work).map_err(failed())?;
-            if item.replace == Replace::Discard {
-                journal.phase = Phase::Discarded;
-                self.save(&mut journal)?;
-                tracing::warn!(volume = item.name, "discarding live data for a restore");
-                if let Some(spot) = &item.spot {
-                    spot.delete().map_err(failed())?;
-                } else if table.get(&item.name).is_ok() {
-                    // Without an event it counts as missing, so no backup or standby copy follows it.
-                    table.driver().remove_to(&item.name, &item.work).map_err(error)?;
-                    spot::delete(&item.work).map_err(failed())?;
-                }
-                // Some file systems free the blocks only with their next commit.
-                file::sync_file_system(existing(&item.work)).map_err(failed())?;
-            }
             match &item.spot {
                 Some(spot) => spot
                     .make_shelf()
@@ -282,20 +247,7 @@ impl Restoring {
         let copies = self.add(vec![wanted], stops)?;
         self.prepare(&copies)?;
         for copy in &copies {
-            let (top, target) = (open(source)?, open(&copy.directory)?);
-            std::thread::scope(|scope| {
-                let (reader, writer) = std::io::pipe().map_err(io("create", "a pipe"))?;
-                let write = move || archive::backup(top.as_fd(), BTreeMap::new(), writer).map(drop);
-                let thread = std::thread::Builder::new().name("archive".into());
-                let writer = thread
-                    .spawn_scoped(scope, write)
-                    .map_err(io("start a thread", "for an archive"))?;
-                archive::restore(target.as_fd(), self.table.within_spare(reader)).map_err(archive_error)?;
-                writer
-                    .join()
-                    .map_err(|_| Error::system("the copy has failed"))?
-                    .map_err(archive_error)
-            })?;
+            super::relocate::copy_directory(source, &copy.directory)?;
             self.filled(copy)?;
         }
         Ok(())
@@ -370,4 +322,14 @@ fn contains(outer: &str, inner: &str) -> bool {
 
 pub(super) fn existing(path: &Path) -> &Path {
     path.ancestors().find(|path| path.exists()).unwrap_or(path)
+}
+
+/// The nearest directory above `path` that exists.
+pub(super) fn above(path: &Path) -> &Path {
+    existing(path.parent().unwrap_or(path))
+}
+
+/// Of the nearest path that exists.
+pub(super) fn device_of(path: &Path) -> Option<u64> {
+    existing(path).metadata().ok().map(|found| found.dev())
 }

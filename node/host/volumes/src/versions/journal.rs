@@ -4,6 +4,7 @@ use super::kept::{records, save};
 use super::seconds;
 use super::spot::{self, Spot};
 use crate::error::{Error, Result, io};
+use crate::space::is_full;
 use crate::table::{VolumeTable, error};
 use serde::{Deserialize, Serialize};
 use shoal_api_types::backup::{KeptCopy, Replace};
@@ -35,8 +36,6 @@ pub(super) struct Journal {
     pub id: i64,
     pub phase: Phase,
     pub saved_at: i64,
-    /// The time of the version that it keeps.
-    pub until: i64,
     pub items: Vec<Item>,
     /// It may stop plain containers.
     pub stops: bool,
@@ -55,6 +54,9 @@ pub(super) struct Item {
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
     pub replace: Replace,
+    pub is_outdated: bool,
+    /// The time of the version that it keeps, from the switch on.
+    pub until: i64,
     /// The directory that is filled.
     pub work: PathBuf,
     /// Becomes the live data: `work`, an entry of it, or the files of `returning`.
@@ -64,6 +66,8 @@ pub(super) struct Item {
     /// It is filled once its users have stopped.
     pub is_deferred: bool,
     pub is_filled: bool,
+    /// The space that a verified snapshot needs.
+    pub bytes: u64,
     /// The old files have left the spot.
     pub is_cleared: bool,
 }
@@ -147,19 +151,31 @@ impl VolumeTable {
         Ok(())
     }
 
-    pub(super) fn is_returning(&self, copy: &KeptCopy) -> Result<bool> {
-        let open = self
-            .journals()?
-            .into_iter()
-            .filter(|journal| journal.phase != Phase::Done);
-        let mut returning = open
-            .flat_map(|journal| journal.items)
-            .filter_map(|item| item.returning);
-        Ok(returning.any(|other| other.location == copy.location))
+    /// Whether an unfinished restore is making the copy live, or is setting it aside.
+    pub(super) fn is_in_restore(&self, copy: &KeptCopy) -> Result<bool> {
+        let has = |journal: &Journal| {
+            journal.items.iter().any(|item| {
+                (item.name == copy.name && item.until == copy.until)
+                    || item
+                        .returning
+                        .as_ref()
+                        .is_some_and(|other| other.location == copy.location)
+            })
+        };
+        let all = self.journals()?;
+        Ok(all
+            .iter()
+            .any(|journal| journal.phase != Phase::Done && has(journal)))
     }
 
     pub(super) fn journals(&self) -> Result<Vec<Journal>> {
-        records(&self.journals_directory())
+        // In this order, because a journal leaves the spare directory after it was saved in the other.
+        let spare = self.spare_journals.as_ref().map(|directory| records(directory));
+        let mut all: Vec<Journal> = spare.transpose()?.unwrap_or_default();
+        let mut durable: Vec<Journal> = records(&self.journals_directory())?;
+        durable.retain(|journal| all.iter().all(|newer| newer.id != journal.id));
+        all.append(&mut durable);
+        Ok(all)
     }
 
     pub(super) fn journals_directory(&self) -> PathBuf {
@@ -217,12 +233,18 @@ impl Restoring {
 
     pub(super) fn save(&self, journal: &mut Journal) -> Result<()> {
         (journal.id, journal.saved_at) = (self.id, seconds());
-        save(&self.file(), &*journal)?;
+        // Only the deletion of the live data makes room for it. A switch has to outlast a power cut.
+        let may_wait = journal.phase <= Phase::Discarded
+            && journal.items.iter().any(|item| item.replace == Replace::Discard);
+        match (save(&self.file(), &*journal), self.spare_file()) {
+            (Err(error), Some(spare)) if may_wait && is_full(&error) => save(&spare, &*journal)?,
+            (saved, spare) => saved.and_then(|()| remove(spare))?,
+        }
         self.table.lock_restored()
     }
 
     pub(super) fn forget(&self) -> Result<()> {
-        file::remove(&self.file()).map_err(io("remove", self.file().display()))?;
+        remove([self.file()].into_iter().chain(self.spare_file()))?;
         self.table.lock_restored()
     }
 
@@ -236,4 +258,18 @@ impl Restoring {
     fn file(&self) -> PathBuf {
         self.table.journals_directory().join(format!("{}.json", self.id))
     }
+
+    fn spare_file(&self) -> Option<PathBuf> {
+        Some(
+            self.table
+                .spare_journals
+                .as_ref()?
+                .join(format!("{}.json", self.id)),
+        )
+    }
+}
+
+fn remove(files: impl IntoIterator<Item = PathBuf>) -> Result<()> {
+    let mut files = files.into_iter();
+    files.try_for_each(|path| file::remove(&path).map_err(io("remove", path.display())))
 }

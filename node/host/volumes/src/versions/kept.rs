@@ -141,7 +141,11 @@ impl VolumeTable {
         let (name, kept) = (&copy.name, &copy.location);
         // A promotion writes no note, because it has to work on a full disk.
         if spot.is_some() || !copy.reason.is_empty() {
-            save(&self.note(name, copy.until), &copy)?;
+            match save(&self.note(name, copy.until), &copy) {
+                // A volume is listed without one too.
+                Err(error) if spot.is_none() && crate::space::is_full(&error) => {}
+                saved => saved?,
+            }
         }
         match spot {
             Some(spot) => spot
@@ -167,13 +171,7 @@ impl VolumeTable {
         all.retain(is_meant);
         for copy in &all {
             let mut turn = Some(self.changing.blocking_lock());
-            if self.is_returning(copy)? {
-                return Err(Error::conflict(format!(
-                    "version {} of {} is being restored",
-                    copy.version(),
-                    copy.name
-                )));
-            }
+            self.check_removable(copy)?;
             self.check_not_pending(&copy.location)?;
             // A folder's deletion takes long, and must not delay containers.
             turn.take_if(|_| copy.location.starts_with('/'));
@@ -185,6 +183,23 @@ impl VolumeTable {
             );
         }
         Ok(all)
+    }
+
+    fn check_removable(&self, copy: &KeptCopy) -> Result<()> {
+        let is_folder = copy.location.starts_with('/');
+        let why = match is_folder
+            .then(|| self.containers_inside(&copy.location).pop())
+            .flatten()
+        {
+            Some(user) => format!("is mounted by the container {}: remove that first", user.name),
+            None if self.is_in_restore(copy)? => "is part of an unfinished restore".to_owned(),
+            None => return Ok(()),
+        };
+        Err(Error::conflict(format!(
+            "version {} of {} {why}",
+            copy.version(),
+            copy.name
+        )))
     }
 
     /// Removes the copies whose time is over, and if less than `needed` bytes are spare, all that have such a time.
@@ -215,7 +230,7 @@ impl VolumeTable {
         self.remove_kept(|copy| {
             copy.expires
                 .is_some_and(|time| time.seconds <= seconds() || is_short(copy))
-                && self.is_returning(copy) == Ok(false)
+                && self.check_removable(copy).is_ok()
         })
         .map(drop)
     }

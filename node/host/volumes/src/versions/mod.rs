@@ -3,16 +3,20 @@
 //! ```text
 //! volumes/NAME.untilTIME/          a kept volume, which is locked
 //! volumes/.kept/HASH.TIME.json     what a kept copy is, and when it expires; a volume needs none
+//! volumes/.kept/NAME.untilTIME     a kept part of a volume, or the kept copy of a folder that is a mount point
 //! volumes/.restores/ID.json        a restore's journal
 //! volumes/.restores/ID-HASH/       a volume's new copy
+//! EXEC-ROOT/restores/ID.json       the journal, until a restore has discarded the live data of a full disk
 //! PARENT/.shoal-kept/              a folder's kept and new copies, on its own file system
 //! ```
 //! Everything blocks, apart from reading a kept copy.
 
 mod carry;
+mod discard;
 mod fill;
 mod journal;
 mod kept;
+mod relocate;
 mod spot;
 mod switch;
 

@@ -1,6 +1,6 @@
 //! Makes the new copies of a restore live: all or none, also after a crash.
 
-use super::fill::existing;
+use super::fill::device_of;
 use super::journal::{Item, Journal, Phase, Restoring};
 use super::seconds;
 use super::spot;
@@ -11,7 +11,6 @@ use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{KeptCopy, Replace};
 use shoal_api_types::labels::PROJECT_FILES;
 use shoal_node_core_host::project_files::TOP;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// For what [`Replace::Expire`] keeps.
@@ -50,14 +49,25 @@ impl Restoring {
     /// Follows [`Self::lock`], and may be repeated.
     pub fn switch(&self) -> Result<()> {
         let table = &self.table;
-        let _turn = table.changing.blocking_lock();
+        if self.journal()?.phase < Phase::Switching {
+            self.fetch_returning()?;
+        }
+        let turn = table.changing.blocking_lock();
         let mut journal = self.journal()?;
         if journal.phase == Phase::Done {
             return Ok(());
         }
         if journal.phase != Phase::Switching {
             journal.items.iter().try_for_each(|item| self.check(item))?;
-            journal.until = table.free_time(&journal.names(), if self.id < 0 { seconds() } else { self.id });
+            let (names, time) = (journal.names(), if self.id < 0 { seconds() } else { self.id });
+            // The version with the restore's time is the way back, and must have only what was live.
+            let earlier = (1..time)
+                .rev()
+                .find(|earlier| table.free_time(&names, *earlier) == *earlier);
+            let until = table.free_time(&names, time);
+            for item in &mut journal.items {
+                item.until = earlier.filter(|_| item.is_outdated).unwrap_or(until);
+            }
             journal.phase = Phase::Switching;
             self.save(&mut journal)?;
         }
@@ -65,6 +75,9 @@ impl Restoring {
             self.switch_item(&mut journal, index)?;
         }
         self.delete_copies(&journal.items)?;
+        // Copying takes long, and must not delay other containers.
+        drop(turn);
+        self.move_kept_away(&journal);
         journal.phase = Phase::Done;
         self.save(&mut journal)?;
         table.locks.changed.send_replace(());
@@ -74,9 +87,13 @@ impl Restoring {
     /// The names of the restored data, and what was kept of it.
     pub fn outcome(&self) -> Result<(Vec<String>, Vec<KeptCopy>)> {
         let (journal, mut kept) = (self.journal()?, self.table.kept()?);
-        let names = journal.names();
-        kept.retain(|copy| copy.until == journal.until && names.contains(&copy.name));
-        Ok((names, kept))
+        kept.retain(|copy| {
+            journal
+                .items
+                .iter()
+                .any(|item| item.name == copy.name && item.until == copy.until)
+        });
+        Ok((journal.names(), kept))
     }
 
     /// Everything that could keep a switch from ending.
@@ -92,8 +109,7 @@ impl Restoring {
         let is_blocked = match &item.spot {
             // Subvolumes of one btrfs differ too, so the directories above are compared.
             Some(spot) => {
-                let device = |path: &Path| existing(path).metadata().ok().map(|found| found.dev());
-                item.new.parent().and_then(device) != device(&spot.shelf)
+                item.new.parent().and_then(device_of) != device_of(&spot.shelf)
                     || item.new.parent().is_some_and(Path::is_symlink)
             }
             None => {
@@ -134,8 +150,13 @@ impl Restoring {
                 let copy = KeptCopy {
                     name: name.clone(),
                     path: item.path.clone(),
-                    until: journal.until,
-                    reason: "restore".into(),
+                    until: item.until,
+                    reason: if item.is_outdated {
+                        KeptCopy::OUTDATED
+                    } else {
+                        "restore"
+                    }
+                    .into(),
                     expires: (item.replace == Replace::Expire)
                         .then(|| Timestamp::from_unix(seconds() + KEPT_SECONDS, 0)),
                     ..KeptCopy::default()
@@ -167,7 +188,7 @@ impl Restoring {
                 "the new copy of {name} is missing: mount its disk"
             )));
         }
-        table.carry_over(&item, journal.until)?;
+        table.carry_over(&item, item.until)?;
         table.accept(name);
         item.returning.map_or(Ok(()), |copy| table.delete_kept(&copy))
     }

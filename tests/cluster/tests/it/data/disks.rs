@@ -132,7 +132,7 @@ volumes: {data: }
 #[test]
 #[ignore = "slow: tests/run long data"]
 fn host_folders_move_with_their_stack_and_overwrite_nothing() {
-    let mut c = Cluster::form(1, 1);
+    let mut c = Cluster::form_with_tool(1, 1, Tool::Restic);
     let srv = c.hosts[0].dir().join("srv");
     script(
         c.hosts[0].dir(),
@@ -183,4 +183,19 @@ fn host_folders_move_with_their_stack_and_overwrite_nothing() {
     shoal(host, &format!("node drain --move-volumes {second}"), 0, &[]);
     await_starts(&srv, 4);
     shoal(host, "data ls app", 0, &["kept"]);
+
+    // A restore across a move finds the outdated original in its way, which is not the way back.
+    let restore = |arguments: &str| {
+        let output = shoal(host, &format!("data restore app {arguments}"), 0, &["To go back"]);
+        format!("--version {}", output.rsplit(' ').next().unwrap())
+    };
+    ok(host, &format!("node update --availability active {second}"));
+    add_target(host, c.world.dir());
+    shoal(host, "backup target update --default store", 0, &[]);
+    shoal(host, "backup run app", 0, &[]);
+    let before = restore("--version latest");
+    shoal(host, &go, 0, &[]);
+    sh(host, "exec app_db.1", "printf moved | tee /d/f >/v/f");
+    restore(&restore(&before));
+    assert_eq!(ok(host, "exec app_db.1 cat /d/f /v/f"), "movedmoved");
 }

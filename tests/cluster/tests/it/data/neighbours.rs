@@ -3,9 +3,10 @@
 use super::mishaps::script;
 use super::{DEPLOY, Project, shoal};
 use crate::across_nodes::{ok, sh};
+use crate::compose::check_output;
 use crate::scheduled_backups::{add_target, single_host, snapshots};
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, Tool, World};
+use shoal_tests_harness::{Host, Tool, World, run};
 use std::io::Read;
 use std::process::Stdio;
 
@@ -163,4 +164,119 @@ fn excluded_paths_and_inner_versions_stay_in_place() {
     let kept = output.rsplit(' ').next().unwrap();
     shoal(&host, &format!("data restore db --version {kept}"), 0, &[]);
     assert_eq!(read(), "live\nfilm");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn the_plan_names_the_mounts_that_differ_from_the_snapshot() {
+    let mut world = World::new();
+    let host = single_host(&mut world);
+    add_target(&host, world.dir());
+    let create = |second: &str| {
+        start(&host, &format!("--name db {SAVED} -v data:/d -v {second}:/e"));
+        sh(&host, "exec db", "touch /d/f /e/f");
+    };
+    create("old");
+    shoal(&host, "backup run db", 0, &[]);
+    ok(&host, "rm -f db");
+    create("new");
+    let warnings = ["new is not in this snapshot", "old is in this snapshot, but"];
+    shoal(&host, "data restore db --dry-run", 0, &warnings);
+    let output = shoal(&host, "data restore db", 0, &warnings);
+    assert!(output.rfind("in this snapshot") < output.find("restoring snapshot"));
+
+    let dir = host.dir().display();
+    for folder in ["first", "second"] {
+        ok(&host, "rm -f db");
+        create(&format!("{dir}/{folder}"));
+        shoal(&host, "backup run db", 0, &[]);
+    }
+    shoal(
+        &host,
+        &format!("data restore {dir}/first --as {dir}/copy"),
+        0,
+        &[],
+    );
+    script(&host, "test -e copy/f");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_shell_in_a_restored_folder_does_not_serve_the_kept_version() {
+    let mut world = World::new();
+    let host = single_host(&mut world);
+    let dir = host.dir().display();
+    script(&host, "mkdir app; echo saved >app/rows");
+    add_target(&host, world.dir());
+    start(&host, &format!("--name db {SAVED} -v {dir}/app:/d"));
+    shoal(&host, "backup run db", 0, &[]);
+    let mut restore = host.shoal_command(&["data", "restore", "db"]);
+    let output = run(restore.current_dir(host.dir().join("app")));
+    check_output("data restore db", output, 0, &[&format!("cd {dir}/app")]);
+
+    let mut shelf = host.dir().join(".shoal-kept").read_dir().unwrap();
+    let kept = shelf.next().unwrap().unwrap().path().display().to_string();
+    shoal(
+        &host,
+        &format!("create -v {kept}:/d {IMAGE} true"),
+        125,
+        &["is a kept version"],
+    );
+    start(&host, &format!("--name reader -v {kept}:/d:ro"));
+    let remove = format!(
+        "data rm db --version kept-{}",
+        kept.rsplit_once("until").unwrap().1
+    );
+    shoal(&host, &remove, 1, &["container reader"]);
+    ok(&host, "rm -f reader");
+    shoal(&host, &remove, 0, &[]);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_time_before_a_project_became_a_stack_names_its_snapshot() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    add_target(host, c.world.dir());
+    let project = "-l com.docker.compose.project=shop -l com.docker.compose.service=web";
+    start(
+        host,
+        &format!("--name shop-web-1 {project} {SAVED} -v shop_data:/d"),
+    );
+    sh(host, "exec shop-web-1", "printf early >/d/f");
+    shoal(host, "backup run shop", 0, &[]);
+    let time = ok(host, "exec shop-web-1 date -u +%FT%TZ");
+    ok(host, "rm -f shop-web-1");
+    Project::new(host, "shop", &SHOP.replace("./up", "data")).expect(DEPLOY, 0, &[]);
+    sh(host, "exec shop_web.1", "printf late >/d/f; sleep 1");
+    shoal(host, "backup run shop", 0, &[]);
+    let output = run(&mut host.shoal_command(&["data", "restore", "shop", "--at", &time]));
+    let error = String::from_utf8_lossy(&output.stderr);
+    let command = error.split_once("run `shoal ").expect(&error).1;
+    shoal(host, command.split('`').next().unwrap(), 0, &[]);
+    assert_eq!(ok(host, "exec shop_web.1 cat /d/f"), "early");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_removed_stack_leaves_its_successors_data_alone() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    add_target(host, c.world.dir());
+    let file = SHOP.replace("./up", "data");
+    Project::new(host, "shop", &file).expect(DEPLOY, 0, &[]);
+    sh(host, "exec shop_web.1", "printf early >/d/f");
+    shoal(host, "backup run shop", 0, &[]);
+    shoal(host, "stack rm shop", 0, &[]);
+    let file = file.replace("{data: }", "{data: {name: shop_data, external: true}}");
+    Project::new(host, "new", &file).expect(DEPLOY, 0, &[]);
+    sh(host, "exec new_web.1", "printf late >/d/f");
+    let command = format!(
+        "data restore shop_data --version {:.8}",
+        snapshots(host, "shop_web")[0]
+    );
+    shoal(host, "data restore shop", 1, &["the data of new_web.1", &command]);
+    assert_eq!(ok(host, "exec new_web.1 cat /d/f"), "late");
+    shoal(host, &command, 0, &[]);
+    assert_eq!(ok(host, "exec new_web.1 cat /d/f"), "early");
 }

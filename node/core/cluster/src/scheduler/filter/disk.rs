@@ -6,7 +6,7 @@ use shoal_raft_objects::{Condition, ConditionKind, Node};
 pub struct Disk;
 
 /// The condition that keeps the node from creating containers.
-pub(crate) fn fault(node: &Node) -> Option<&Condition> {
+pub fn fault(node: &Node) -> Option<&Condition> {
     let mut conditions = node.description.conditions.iter();
     conditions.find(|condition| matches!(condition.kind, ConditionKind::DiskFull | ConditionKind::DiskHung))
 }

@@ -47,6 +47,7 @@ impl Model {
             path: String::new(),
             replace: Replace::Keep,
             own_folders: subject.folders.clone(),
+            outdated: Vec::new(),
             stack: None,
             is_beside: false,
             stops: true,
