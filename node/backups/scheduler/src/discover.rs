@@ -13,7 +13,7 @@ use shoal_node_core_backup::scope::Scope;
 use shoal_node_core_backup::sets::{Set, subpaths};
 use shoal_node_core_backup::wanted::Wanted;
 use shoal_node_core_backup::{containers, records, services};
-use shoal_raft_objects::{BackupSource, FeatureLevel};
+use shoal_raft_objects::{BackupSource, BackupTarget, FeatureLevel};
 use shoal_raft_store::State;
 use std::time::Duration;
 
@@ -33,8 +33,9 @@ impl Scheduler {
             .map(|target| Wanted::cluster(&target.name))
             .collect();
         let (mut of_containers, mut nodes) = (Vec::new(), records::Nodes::default());
+        let services = &self.service_sets()?;
         let requests = stream::iter(self.nodes())
-            .map(|node| async move { (self.of_containers(scope, &node).await, node.id) });
+            .map(|node| async move { (self.of_containers(scope, &node, services).await, node.id) });
         for (response, node) in requests.buffered(REQUESTS_MAX).collect::<Vec<_>>().await {
             if self.swarm.is_restricted(&node) {
                 nodes.restricted.insert(node.clone());
@@ -44,7 +45,12 @@ impl Scheduler {
                 Err(_) => nodes.silent.extend([node]),
             }
         }
-        found.extend(self.of_services(scope)?.into_iter().chain(of_containers));
+        found.extend(
+            scope
+                .wanted(&self.service_sets()?)
+                .into_iter()
+                .chain(of_containers),
+        );
 
         let exists = |name: &str| targets.iter().any(|target| target.name == name);
         let wanted: Vec<_> = found
@@ -69,10 +75,11 @@ impl Scheduler {
             .find(|node| node.id == source.subject.node_id);
         let unknown = |error: Error| JobError::new(FailureKind::Node, error.message);
         let scope = &self.scope().await.map_err(unknown)?;
+        let services = &self.service_sets().map_err(unknown)?;
         let all = match (source.subject.kind, node) {
             (SourceKind::Cluster, _) => Ok(vec![Wanted::cluster(&source.target)]),
-            (SourceKind::Service, _) => self.of_services(scope),
-            (SourceKind::Container, Some(node)) => self.of_containers(scope, &node).await,
+            (SourceKind::Service, _) => Ok(scope.wanted(services)),
+            (SourceKind::Container, Some(node)) => self.of_containers(scope, &node, services).await,
             (SourceKind::Container, None) => Ok(Vec::new()),
         };
         let all = all.map_err(unknown)?;
@@ -111,18 +118,23 @@ impl Scheduler {
         })
     }
 
-    fn of_services(&self, scope: &Scope) -> Result<Vec<Wanted>> {
-        Ok(scope.wanted(&services::sets(&self.state()?.unwrap_or_default())))
+    pub(crate) fn service_sets(&self) -> Result<Vec<Set>> {
+        Ok(services::sets(&self.state()?.unwrap_or_default()))
     }
 
-    async fn of_containers(&self, scope: &Scope, node: &ClusterNode) -> Result<Vec<Wanted>> {
+    async fn of_containers(
+        &self,
+        scope: &Scope,
+        node: &ClusterNode,
+        services: &[Set],
+    ) -> Result<Vec<Wanted>> {
         if !scope.has_default() {
             let labelled: Vec<ContainerSummary> = self.get(node, LABELLED).await?;
             if !labelled.iter().any(containers::is_labelled) {
                 return Ok(Vec::new());
             }
         }
-        Ok(scope.wanted(&self.container_sets(node).await?))
+        Ok(scope.wanted(&self.container_sets(node, services).await?))
     }
 
     /// The data of this node's plain containers, apart from what is disposable.
@@ -133,18 +145,23 @@ impl Scheduler {
             node: "",
             containers: &containers,
             volumes: &volumes,
+            // The advice leaves out what a service's backups save.
+            services: &[],
         };
         Ok(host.sets().iter().map(Set::valued).collect())
     }
 
-    pub(crate) async fn container_sets(&self, node: &ClusterNode) -> Result<Vec<Set>> {
-        let containers: Vec<ContainerSummary> = self.get(node, "/containers/json?all=1").await?;
+    pub(crate) async fn container_sets(&self, node: &ClusterNode, services: &[Set]) -> Result<Vec<Set>> {
+        let mut containers: Vec<ContainerSummary> = self.get(node, "/containers/json?all=1").await?;
+        let targets: Vec<BackupTarget> = self.swarm.stored().await?;
+        containers::remove_off(&mut containers, &targets);
         let VolumeListResponse { volumes, .. } = self.get(node, "/volumes").await?;
         let host = containers::Host {
             node_id: &node.id,
             node: &node.name,
             containers: &containers,
             volumes: &volumes,
+            services,
         };
         let mut sets = host.sets();
         for set in &mut sets {

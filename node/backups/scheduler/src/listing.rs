@@ -83,8 +83,9 @@ impl Scheduler {
             facts.standbys = self.swarm.manager_control()?.list_standbys().await?;
         }
         let (deadline, mut silent) = (Instant::now() + NODES_TIMEOUT, Vec::new());
-        let requests =
-            stream::iter(self.nodes()).map(|node| async move { (self.data_on(&node, deadline).await, node) });
+        let services = &self.service_sets()?;
+        let requests = stream::iter(self.nodes())
+            .map(|node| async move { (self.data_on(&node, services, deadline).await, node) });
         for (response, node) in requests.buffered(REQUESTS_MAX).collect::<Vec<_>>().await {
             facts.down.extend(node.down.then(|| node.id.clone()));
             match response {
@@ -107,13 +108,14 @@ impl Scheduler {
     async fn data_on(
         &self,
         node: &ClusterNode,
+        services: &[Set],
         deadline: Instant,
     ) -> Option<(Vec<Set>, Vec<KeptCopy>, VolumeListResponse)> {
         if node.down {
             return None;
         }
         let all = try_join3(
-            self.container_sets(node),
+            self.container_sets(node, services),
             self.kept_on(node),
             self.get(node, UNUSED),
         );

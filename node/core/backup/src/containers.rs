@@ -1,15 +1,18 @@
 //! The data sets of one node's plain containers, running or not.
 
+use crate::records::contents;
 use crate::sets::{Mount, Owner, Set};
 use crate::target::consists_of;
 use shoal_api_types::backup::SourceKind;
 use shoal_api_types::container::ContainerSummary;
+use shoal_api_types::event::STACK;
 use shoal_api_types::labels::BACKUP;
 use shoal_api_types::mount::{MountPoint, MountType};
 use shoal_api_types::volume::Volume;
 use shoal_node_core_cluster::data::groups::take_group;
+use shoal_node_core_cluster::data::protection::OFF;
 use shoal_node_core_cluster::volumes::is_system_path;
-use shoal_raft_objects::VolumeStorage;
+use shoal_raft_objects::{BackupTarget, VolumeStorage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -24,6 +27,8 @@ pub struct Host<'a> {
     pub node: &'a str,
     pub containers: &'a [ContainerSummary],
     pub volumes: &'a [Volume],
+    /// The sets of all services, as far as they are known.
+    pub services: &'a [Set],
 }
 
 struct Member<'a> {
@@ -34,6 +39,17 @@ struct Member<'a> {
 
 pub fn is_labelled(container: &ContainerSummary) -> bool {
     container.labels.contains_key(BACKUP) && is_plain(container)
+}
+
+/// `shoal.backup=off` means the same as on a service, so that one file works as a project and as a stack.
+pub fn remove_off(containers: &mut [ContainerSummary], targets: &[BackupTarget]) {
+    if targets.iter().all(|target| target.name != OFF) {
+        for container in containers {
+            container
+                .labels
+                .retain(|key, value| key != BACKUP || value != OFF);
+        }
+    }
 }
 
 /// `compose run` copies a service's labels to a temporary container.
@@ -118,11 +134,24 @@ impl Host<'_> {
             .containers
             .iter()
             .filter(|container| container.labels.contains_key(TASK));
-        let of_tasks: BTreeSet<_> = tasks
+        // A service that does not value the data may itself be the visitor, unless its stack has created the volume.
+        let mut of_services: BTreeSet<_> = tasks
             .flat_map(|task| &task.mounts)
-            .filter(|mount| mount.rw)
+            .filter(|mount| {
+                mount.rw
+                    && volumes
+                        .get(&mount.name)
+                        .is_some_and(|own| own.labels.contains_key(STACK))
+            })
             .filter_map(item)
             .collect();
+        for set in self.services.iter().filter(|set| set.node_id == self.node_id) {
+            let writes = |item: &&String| {
+                let mut mounts = set.owners.iter().flat_map(|owner| &owner.mounts);
+                mounts.any(|mount| mount.writes && mount.item == **item)
+            };
+            of_services.extend(contents(&set.valued()).filter(writes).cloned());
+        }
         let mut all = Vec::new();
         for container in self.containers {
             let is_internal = container.labels.contains_key(POD) || name(container).starts_with(BUILDER);
@@ -139,7 +168,7 @@ impl Host<'_> {
                 match item(mount) {
                     Some(item) if item.starts_with('/') && (!writes || is_system_path(&item)) => {}
                     // The service's policy decides, not that of a visitor.
-                    Some(item) if of_tasks.contains(&item) && !is_labelled(container) => {}
+                    Some(item) if of_services.contains(&item) && !is_labelled(container) => {}
                     Some(item) => owner.mounts.push(Mount { item, path, writes }),
                     None if writes && mount.kind == MountType::Volume => {
                         uncovered.push(format!("the anonymous or external volume at {path}"))

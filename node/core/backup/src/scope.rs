@@ -9,7 +9,10 @@ use crate::sets::{Owner, Set, below, describe};
 use crate::target;
 use crate::wanted::Wanted;
 use shoal_api_types::backup::{Source, SourceKind, Subject};
-use shoal_api_types::labels::{BACKUP, BACKUP_DUMP, BACKUP_EXCLUDE, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, MAX_FREEZE, backup_targets, saves_all};
+use shoal_api_types::labels::{
+    BACKUP, BACKUP_DUMP, BACKUP_EXCLUDE, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, MAX_FREEZE,
+    backup_targets, saves_all,
+};
 use shoal_raft_objects::BackupTarget;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +88,10 @@ impl Scope {
                 let ignored = [BACKUP_SCHEDULE, BACKUP_TIMEZONE, BACKUP_KEEP, BACKUP_DUMP].into_iter();
                 let ignored = ignored.filter(|key| owner.labels.contains_key(*key));
                 wanted.notes.extend(ignored.map(|key| {
-                    format!("WARNING: {key} has no effect without the label {BACKUP}={}", target.name)
+                    format!(
+                        "WARNING: {key} has no effect without the label {BACKUP}={}",
+                        target.name
+                    )
                 }));
                 candidates.push((self.series(&wanted), set, owner, wanted));
             }
@@ -221,6 +227,8 @@ fn name_omissions(set: &Set, mut wanted: Wanted, all: &[&Subject]) -> Wanted {
     let unmatched = unmatched.map(|path| {
         format!("WARNING: {BACKUP_EXCLUDE} has no effect on {path}: it is in no volume or host folder")
     });
-    wanted.notes.extend(replaced.chain(set.exclusions()).chain(unmatched));
+    wanted
+        .notes
+        .extend(replaced.chain(set.exclusions()).chain(unmatched));
     wanted
 }

@@ -19,7 +19,7 @@ fn at(seconds: i64) -> Timestamp {
 }
 
 /// `NAME`, then `KEY=VALUE` for labels and other words for mounts. `c.` abbreviates Compose's prefix.
-fn container(line: &str) -> ContainerSummary {
+pub(crate) fn container(line: &str) -> ContainerSummary {
     let (name, rest) = line.split_once(' ').unwrap();
     let mut container = ContainerSummary {
         id: name.into(),
@@ -52,8 +52,15 @@ fn wanted(node: &str, lines: &[&str]) -> Vec<Wanted> {
     Scope::default().wanted(&sets(node, lines))
 }
 
+/// A line with the label `service` stands for a service.
 pub(crate) fn sets(node: &str, lines: &[&str]) -> Vec<Set> {
+    let (services, lines): (Vec<&str>, Vec<&str>) = lines.iter().partition(|line| line.contains(" service="));
+    container_sets(node, &lines, &container_sets(node, &services, &[]))
+}
+
+fn container_sets(node: &str, lines: &[&str], services: &[Set]) -> Vec<Set> {
     let host = containers::Host {
+        services,
         node_id: node,
         node,
         containers: &lines.iter().map(|line| container(line)).collect::<Vec<_>>(),

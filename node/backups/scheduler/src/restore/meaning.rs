@@ -200,8 +200,9 @@ impl Scheduler {
 
     /// Of the nodes that respond.
     async fn container_holders(&self) -> Vec<Holder> {
+        let services = &self.service_sets().unwrap_or_default();
         let requests = stream::iter(self.nodes())
-            .map(|node| async move { self.container_sets(&node).await.unwrap_or_default() });
+            .map(|node| async move { self.container_sets(&node, services).await.unwrap_or_default() });
         let sets = requests.buffered(REQUESTS_MAX).concat().await.into_iter();
         sets.map(|set| Holder {
             subject: Subject {

@@ -111,7 +111,14 @@ fn a_default_target_gets_the_rest_once() {
             "db B=t B.exclude=/srv/b /srv; other /srv/a /srv/b",
             "t/db /srv -/srv/b; d/other /srv/a /srv/b",
         ),
-        ("task com.docker.swarm.task.id=1 a; visitor a; sync /mnt/d", ""),
+        (
+            "task com.docker.swarm.task.id=1 a; db service=1 a; visitor a; sync /mnt/d",
+            "",
+        ),
+        (
+            "task com.docker.swarm.task.id=1 a; tool service=1 shoal.data=disposable a; vault a",
+            "d/vault a",
+        ),
     ] {
         assert_eq!(show(&scope(true), lines), expected, "{lines}");
     }
@@ -198,4 +205,19 @@ fn the_affinity_none_gives_up_only_anonymous_volumes() {
     assert!(set.is_disposable());
     set.owners[0].labels.clear();
     assert!(!set.is_disposable());
+}
+
+#[test]
+fn a_containers_labels_are_turned_off_or_named_as_ignored() {
+    let mut containers = ["off", "t"].map(|value| crate::tests::container(&format!("db {BACKUP}={value} a")));
+    crate::containers::remove_off(&mut containers, &scope(true).targets);
+    assert_eq!(
+        containers.each_ref().map(crate::containers::is_labelled),
+        [false, true]
+    );
+    let notes = wanted(&scope(true), "db B.keep=all a").remove(0).notes;
+    assert_eq!(
+        notes,
+        ["WARNING: shoal.backup.keep has no effect without the label shoal.backup=d"]
+    );
 }
