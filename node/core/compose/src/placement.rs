@@ -15,6 +15,7 @@ use shoal_node_core_cluster::constraint;
 use shoal_node_core_cluster::data::groups::{self, Data, is_global, network_owner};
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::validate;
+use shoal_node_core_cluster::volumes::DERIVED_SHARING;
 use std::collections::BTreeSet;
 
 const OLDER: &str = "a manager or the connected node runs a release without volume records";
@@ -52,7 +53,11 @@ pub(crate) fn apply(stack: &Stack, cluster: &Cluster, tasks: &[Task], specs: &mu
     }
     for spec in specs.iter_mut() {
         set(spec, COMPOSE, "true");
+        let is_declared = spec.labels.contains_key(VOLUME_SHARED);
         share_among_replicas(spec);
+        if !is_declared && spec.labels.contains_key(VOLUME_SHARED) && had_one_replica(cluster, spec) {
+            set(spec, DERIVED_SHARING, "true");
+        }
         if let Some(node) = &data_node {
             spec.labels.insert(STACK_DATA_NODE.into(), node.clone());
         }
@@ -147,6 +152,15 @@ pub(crate) fn share_among_replicas(spec: &mut ServiceSpec) {
     if replicas(spec) > 1 && groups::data(spec).iter().any(is_common) {
         set(spec, VOLUME_SHARED, "replicas");
     }
+}
+
+/// Remains true after the deploy, so that the next one changes no label.
+fn had_one_replica(cluster: &Cluster, spec: &ServiceSpec) -> bool {
+    cluster.service(&spec.name).is_some_and(|old| {
+        let labels = &old.spec.labels;
+        labels.contains_key(DERIVED_SHARING)
+            || (replicas(&old.spec) <= 1 && !labels.contains_key(VOLUME_SHARED))
+    })
 }
 
 /// The owner of a network namespace is placed first, so it must choose a node that suits those that join it.

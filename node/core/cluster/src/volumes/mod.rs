@@ -22,7 +22,7 @@ mod tests;
 mod writers;
 
 pub(crate) use copies::is_external;
-pub use guard::{Guard, Sharing, successors, undeclared_sharing};
+pub use guard::{DERIVED_SHARING, Guard, Sharing, successors, undeclared_sharing};
 pub(crate) use guard::{is_copy, rollback_obstacle};
 pub use names::is_local;
 pub(crate) use names::{VolumeName, sources};

@@ -134,6 +134,23 @@ fn members_without_data_follow_and_replicas_share() {
 }
 
 #[test]
+fn derived_sharing_does_not_confirm_a_second_replica() {
+    let marks = |cluster: &Cluster, keys: &str| {
+        let all = specs(&stack(&format!("a: {{image: i, {V}, {keys}}}")), cluster, &[]);
+        all[0]
+            .labels
+            .contains_key(shoal_node_core_cluster::volumes::DERIVED_SHARING)
+    };
+    let one = tied(&format!("a: {{image: i, {V}}}"));
+    assert!(marks(&one, "scale: 2"));
+    assert!(!marks(
+        &one,
+        "scale: 2, deploy: {labels: {shoal.volumes.shared: replicas}}"
+    ));
+    assert!(!marks(&cluster(), "scale: 2"));
+}
+
+#[test]
 fn a_takeover_restarts_nothing_and_remembers_the_node() {
     let awaits = "depends_on: {job: {condition: service_completed_successfully}}";
     let file = format!(

@@ -45,7 +45,7 @@ pub(super) fn risks(state: &State, new: &ServiceSpec, all: &[ServiceSpec], prune
             if !ServiceOptions::of(&new.labels).compose {
                 change.risks.extend(of_removed(state, new, all));
             }
-            change.compare_with_removed();
+            change.compare_with_removed(&new.name);
             change.compare_generated(&new.name, None);
             change.compare_nodes(None);
         }
@@ -54,7 +54,7 @@ pub(super) fn risks(state: &State, new: &ServiceSpec, all: &[ServiceSpec], prune
     change.risks
 }
 
-/// The anonymous volumes of a removed service that `new` continues under another name. `docker stack deploy --prune` also
+/// The data of a removed service that `new` continues under another name. `docker stack deploy --prune` also
 /// removes a service before it creates its successor.
 pub(super) fn of_removed(state: &State, new: &ServiceSpec, all: &[ServiceSpec]) -> Vec<Risk> {
     let members = || crate::data::current(state).flat_map(|copy| &copy.members);
@@ -77,6 +77,7 @@ pub(super) fn of_removed(state: &State, new: &ServiceSpec, all: &[ServiceSpec]) 
         risks: Vec::new(),
     };
     for service in former.map(|old| &old.service).collect::<BTreeSet<_>>() {
+        change.compare_with_removed(service);
         change.compare_generated(service, None);
     }
     change.forget_mounted(all);
@@ -200,7 +201,7 @@ impl Change<'_> {
     }
 
     /// After `stack rm` only the records tell what the service had.
-    fn compare_with_removed(&mut self) {
+    fn compare_with_removed(&mut self, service: &str) {
         let (state, new) = (self.state, self.new);
         for copy in state
             .volumes()
@@ -208,7 +209,7 @@ impl Change<'_> {
             .filter(|copy| copy.state == CopyState::Current)
         {
             let own = copy.members.iter().filter(|member| {
-                member.service == new.name
+                member.service == service
                     && Some(&member.stack) == stack(new)
                     && member.writes
                     && !member.path.is_empty()
@@ -220,6 +221,16 @@ impl Change<'_> {
                 };
                 let path = absolute(&member.path);
                 let now = placed.data_at(state, new, &path);
+                // Services commonly share an image, so a rename is assumed only if other data takes the place of unused data.
+                let is_used = || {
+                    copy.members
+                        .iter()
+                        .any(|other| state.service_named(&other.service).is_some())
+                };
+                if service != new.name && (now.is_none() || is_used() || generated_for(&copy.name).is_some())
+                {
+                    continue;
+                }
                 // A record has no subpath.
                 let is_kept = |was: &Location| now.as_ref().is_some_and(|now| now.split().0 == was.split().0);
                 if let Some(was) = Location::of(&copy.name).filter(|was| !is_kept(was)) {

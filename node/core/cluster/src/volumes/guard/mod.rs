@@ -11,7 +11,7 @@ mod servers;
 pub use images::successors;
 pub(crate) use leaving::rollback_obstacle;
 pub(crate) use servers::is_copy;
-pub use servers::{Sharing, undeclared_sharing};
+pub use servers::{DERIVED_SHARING, Sharing, undeclared_sharing};
 
 use super::records;
 use super::survey::Reports;

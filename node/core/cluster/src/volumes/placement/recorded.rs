@@ -24,9 +24,10 @@ impl Replica<'_> {
         })
     }
 
-    /// A single strict replica that has neither a volume nor a group stays with the host folder that it used last.
+    /// A single replica that has neither a volume nor a group stays with the host folder that it used last, if it is strict or in
+    /// a stack. As with a volume, a sticky one leaves when an operator rules that node out.
     pub(super) fn locate_folder(&self) -> Option<Binding> {
-        if !self.is_strict() || !self.has_one_copy() {
+        if (!self.is_strict() && self.stack().is_empty()) || !self.has_one_copy() {
             return None;
         }
         self.paths(&self.task.spec).find_map(|name| {
@@ -38,12 +39,10 @@ impl Replica<'_> {
                         .any(|member| member.service == self.task.service.name)
             });
             let last = own.max_by_key(|copy| copy.last_user.as_ref().map(|user| user.index))?;
-            Some(Binding::new(
-                self.state,
-                &name,
-                std::slice::from_ref(&last.node),
-                Cause::Data,
-            ))
+            let node = self.state.node(&last.node);
+            let stays =
+                self.is_strict() || (!last.empty && node.is_some_and(|node| !is_ruled_out(node, self.task)));
+            stays.then(|| Binding::new(self.state, &name, std::slice::from_ref(&last.node), Cause::Data))
         })
     }
 

@@ -2,7 +2,7 @@
 
 use super::{GROUP, STRICT, World, spec};
 use crate::volumes::survey::Reports;
-use crate::volumes::{Guard, rollback_obstacle, undeclared_sharing};
+use crate::volumes::{DERIVED_SHARING, Guard, rollback_obstacle, undeclared_sharing};
 use serde_json::{from_value, json};
 use shoal_api_types::event::STACK;
 use shoal_node_core_host::task::volumes::generated_name;
@@ -232,6 +232,37 @@ fn a_second_server_is_refused_or_else_reported() {
 
     let world = running(compose(service("s_db", GROUP, "a:/d")));
     world.expect_refusal(service("s_renamed", "", "a:/d"), "service s_db writes to");
+}
+
+#[test]
+fn a_service_and_its_volume_are_not_renamed_together_unnoticed() {
+    let mut world = running(service("s_db", "", "a:/d"));
+    world.remove("s_db");
+    world.expect_refusal(service("s_postgres", "", "b:/d"), "--leave-data a:/d");
+    for mounts in ["a:/d", "b:/other", ""] {
+        world.expect_refusal(service("s_postgres", "", mounts), "");
+    }
+    world.expect_refusal(service("t_postgres", "", "b:/d"), "");
+}
+
+#[test]
+fn a_second_replica_on_the_same_files_needs_confirmation() {
+    let scaled = |name, labels, mounts| ServiceSpec {
+        mode: spec(name, "", "", 2).mode,
+        ..service(name, labels, mounts)
+    };
+    let world = running(service("s_db", "", "a:/d"));
+    world.expect_refusal(scaled("s_db", "", "a:/d"), "shared=replicas");
+    world.expect_refusal(scaled("s_db", STRICT, "a:/d"), "");
+    let mut declared = scaled("s_db", "shared=replicas", "a:/d");
+    world.expect_refusal(declared.clone(), "");
+    declared.labels.insert(DERIVED_SHARING.into(), "true".into());
+    world.expect_refusal(declared, "shared=replicas");
+
+    for (name, mounts) in [("plain", "a:/d"), ("s_db", "empty:/d"), ("s_db", "a:/d:ro")] {
+        running(service(name, "", mounts)).expect_refusal(scaled(name, "", mounts), "");
+    }
+    running(scaled("s_web", "", "a:/d")).expect_refusal(scaled("s_web", "", "a:/d"), "");
 }
 
 #[test]

@@ -135,7 +135,8 @@ fn a_stacks_replica_waits_for_its_folder_until_its_node_is_drained() {
     let mut world = World::new();
     world.deploy(service("s_db", "", "/srv/db:/d"));
     let task = world.state.tasks().iter().next().expect("a task").clone();
-    let bound = |world: &World| crate::volumes::binding(&world.state, &task).map(|binding| binding.to_string());
+    let bound =
+        |world: &World| crate::volumes::binding(&world.state, &task).map(|binding| binding.to_string());
     assert_eq!(bound(&world).as_deref(), Some("volume /srv/db is on n1"));
     world.set("n1", Availability::Drain);
     world.settle();
