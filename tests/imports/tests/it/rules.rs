@@ -151,6 +151,10 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "a test write, whose duration shows whether the disk hangs",
             ),
             (
+                "node/host/volumes/src/space.rs",
+                "a test write before a restore, to a file without a name",
+            ),
+            (
                 "node/drivers/archive/src/unpack/exact.rs",
                 "a volume's files, which are synced together at the end of the archive",
             ),

@@ -102,6 +102,7 @@ static BACKUP_SOURCE: Shape = Fields(&[
         &Fields(&[
             ("Snapshot Time", &Text),
             ("Sizes", &Map(&Fields(&[]))),
+            ("FormerDump", &Fields(&[])),
             ("Unsaved", &Fields(&[("Path", &Text)])),
             ("Counts", &Map(&Fields(&[("CreatedAt", &Text)]))),
         ]),

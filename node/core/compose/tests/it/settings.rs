@@ -85,7 +85,11 @@ fn protection_that_could_not_work_is_refused() {
             "x-shoal: {backup: {target: a, schedule: nightly}}",
             "shoal.backup.schedule=nightly",
         ),
-        ("x-shoal: {backup: a}, deploy: {mode: global}", "a global service"),
+        ("x-shoal: {backup: a}, deploy: {mode: global-job}", "a global job"),
+        (
+            "x-shoal: {volumes: {standby: 1m}}, deploy: {mode: global}",
+            "a global service",
+        ),
         (
             "x-shoal: {backup: a, volumes: {affinity: none}}",
             "without its data",
