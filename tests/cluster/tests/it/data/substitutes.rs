@@ -326,3 +326,79 @@ fn a_rename_back_keeps_a_label_that_was_added_meanwhile() {
         has(&ok(host, "service inspect app_db"), r#""shoal.backup": "store""#);
     }
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_second_replica_or_a_double_rename_needs_confirmation() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let data = |name: &str| host.data_root().join(format!("volumes/{name}/_data"));
+    let one = file("data: , other: ", &[("db", "data:/d")]);
+    let app = Project::new(host, "app", &one);
+    app.expect(DEPLOY, 0, &[]);
+    await_starts(&data("app_data"), 1);
+    app.edit("compose.yaml", "*quick,", "*quick, scale: 2,");
+    app.expect(DEPLOY, 1, &["shoal.volumes.shared=replicas"]);
+    assert_eq!(starts(&data("app_data")), 1);
+    app.edit(
+        "compose.yaml",
+        "deploy: {",
+        "deploy: {labels: {shoal.volumes.shared: replicas}, ",
+    );
+    app.expect(DEPLOY, 0, &[]);
+    await_starts(&data("app_data"), 2);
+
+    let plain = Project::new(host, "plain", &one);
+    let by_docker = format!(
+        "stack deploy --detach --prune --resolve-image never -c {}/compose.yaml plain",
+        plain.dir.display()
+    );
+    ok(host, &by_docker);
+    await_starts(&data("plain_data"), 1);
+    let refusal = |line: &str| host.docker_err(&words(line));
+    has(
+        &refusal("service scale -d plain_db=2"),
+        "shoal.volumes.shared=replicas",
+    );
+    plain.edit("compose.yaml", "  db:", "  pg:");
+    plain.edit("compose.yaml", "data:/d", "other:/d");
+    has(&refusal(&by_docker), "shoal.volumes.leave=plain_data:/d");
+    plain.expect(DEPLOY, 1, &["--leave-data plain_data:/d"]);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_replica_of_dockers_stack_waits_for_its_host_folder() {
+    let mut c = Cluster::form(1, 1);
+    let (manager, worker) = (name(&c.hosts[0]), name(&c.hosts[1]));
+    let folder = c.world.dir().join("srv");
+    fs::create_dir(&folder).unwrap();
+    let host = &c.hosts[0];
+    ok(host, &format!("node update --availability pause {manager}"));
+    Project::new(
+        host,
+        "app",
+        &file("", &[("db", &format!("{}:/d", folder.display()))]),
+    )
+    .docker("stack deploy --detach --resolve-image never -c compose.yaml app");
+    await_starts(&folder, 1);
+    ok(host, &format!("node update --availability active {manager}"));
+    let copies = || shoal(&c.hosts[0], "volume where", 0, &[]);
+    eventually("the folder is recorded", LIMIT, || {
+        copies().contains(&worker).then_some(())
+    });
+
+    c.hosts[1].crash();
+    eventually("the replica waits", LIMIT, || {
+        assert_eq!(starts(&folder), 1, "it has started on another node");
+        let tasks = ok(&c.hosts[0], "service ps --no-trunc app_db");
+        tasks.contains(&format!("is on {worker}")).then_some(())
+    });
+    c.hosts[1].start();
+    await_starts(&folder, 2);
+    let nodes = ok(
+        &c.hosts[0],
+        "service ps -f desired-state=running --format {{.Node}} app_db",
+    );
+    assert_eq!(nodes.trim(), worker);
+}
