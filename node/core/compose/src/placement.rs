@@ -55,7 +55,7 @@ pub(crate) fn apply(stack: &Stack, cluster: &Cluster, tasks: &[Task], specs: &mu
         set(spec, COMPOSE, "true");
         let is_declared = spec.labels.contains_key(VOLUME_SHARED);
         share_among_replicas(spec);
-        if !is_declared && spec.labels.contains_key(VOLUME_SHARED) && had_one_replica(cluster, spec) {
+        if !is_declared && spec.labels.contains_key(VOLUME_SHARED) && begins_to_share(cluster, spec) {
             set(spec, DERIVED_SHARING, "true");
         }
         if let Some(node) = &data_node {
@@ -155,8 +155,8 @@ pub(crate) fn share_among_replicas(spec: &mut ServiceSpec) {
 }
 
 /// Remains true after the deploy, so that the next one changes no label.
-fn had_one_replica(cluster: &Cluster, spec: &ServiceSpec) -> bool {
-    cluster.service(&spec.name).is_some_and(|old| {
+fn begins_to_share(cluster: &Cluster, spec: &ServiceSpec) -> bool {
+    cluster.service(&spec.name).is_none_or(|old| {
         let labels = &old.spec.labels;
         labels.contains_key(DERIVED_SHARING)
             || (replicas(&old.spec) <= 1 && !labels.contains_key(VOLUME_SHARED))

@@ -147,7 +147,7 @@ fn derived_sharing_does_not_confirm_a_second_replica() {
         &one,
         "scale: 2, deploy: {labels: {shoal.volumes.shared: replicas}}"
     ));
-    assert!(!marks(&cluster(), "scale: 2"));
+    assert!(marks(&cluster(), "scale: 2"));
 }
 
 #[test]

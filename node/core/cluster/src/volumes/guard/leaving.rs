@@ -77,8 +77,15 @@ pub(super) fn of_removed(state: &State, new: &ServiceSpec, all: &[ServiceSpec]) 
         risks: Vec::new(),
     };
     for service in former.map(|old| &old.service).collect::<BTreeSet<_>>() {
+        let known = change.risks.len();
         change.compare_with_removed(service);
         change.compare_generated(service, None);
+        for risk in &mut change.risks[known..] {
+            risk.message = format!(
+                "it may be the removed {service} under a new name: {}",
+                risk.message
+            );
+        }
     }
     change.forget_mounted(all);
     change.risks

@@ -6,12 +6,14 @@
 mod images;
 mod leaving;
 mod mounts;
+mod replicas;
 mod servers;
 
 pub use images::successors;
 pub(crate) use leaving::rollback_obstacle;
+pub use replicas::DERIVED_SHARING;
 pub(crate) use servers::is_copy;
-pub use servers::{DERIVED_SHARING, Sharing, undeclared_sharing};
+pub use servers::{Sharing, undeclared_sharing};
 
 use super::records;
 use super::survey::Reports;
@@ -56,6 +58,7 @@ impl<'a> Guard<'a> {
         let mut risks = servers::risks(state, wall, specs, pruned);
         for spec in specs {
             let own = leaving::risks(state, spec, specs, pruned).into_iter();
+            let own = own.chain(replicas::risks(state, spec, pruned));
             risks.extend(own.map(|risk| (spec.name.as_str(), risk)));
         }
         risks.retain(|(_, risk)| {

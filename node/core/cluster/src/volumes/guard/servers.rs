@@ -1,4 +1,4 @@
-//! A second service or replica that writes to a service's data, although no label and no common Compose file declares that.
+//! A second service that writes to a service's data, although no label and no common Compose file declares that.
 
 use super::mounts::{self, Placed, is_same_program, locate, stack};
 use super::{Evidence, Risk, node_name};
@@ -8,7 +8,6 @@ use crate::volumes::{Affinity, is_local, records, restore_hold};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{ServiceOptions, Shared, VOLUME_SHARED};
 use shoal_api_types::mount::Mount;
-use shoal_api_types::swarm::ModeKind;
 use shoal_node_core_host::data::{Location, is_guarded};
 use shoal_raft_objects::{CopyState, Service, ServiceSpec, TaskState, Time};
 use shoal_raft_store::State;
@@ -17,10 +16,6 @@ use std::time::Duration;
 
 /// `docker stack deploy` creates the services of one file within this time.
 const DEPLOY_TIME: Duration = Duration::from_secs(60);
-
-/// Service label: a deploy has derived `shoal.volumes.shared` for a service that had one replica, so that label confirms nothing.
-/// It lacks the prefix `shoal.`, because earlier daemons warn of such labels or refuse them.
-pub const DERIVED_SHARING: &str = "stack.derived-sharing";
 
 /// Two services whose running tasks write to the same files.
 pub struct Sharing<'a> {
@@ -33,7 +28,7 @@ pub struct Sharing<'a> {
 }
 
 /// A job is no server.
-fn written(spec: &ServiceSpec) -> impl Iterator<Item = (&Mount, Location)> {
+pub(super) fn written(spec: &ServiceSpec) -> impl Iterator<Item = (&Mount, Location)> {
     let mounts = spec
         .task_template
         .mounts()
@@ -81,10 +76,7 @@ pub(super) fn risks<'a>(
 ) -> Vec<(&'a str, Risk)> {
     let mut all = Vec::new();
     for new in specs {
-        let stored = state.service_named(&new.name);
-        let own = stored.map(|old| of_replicas(state, old, new)).unwrap_or_default();
-        all.extend(own.into_iter().map(|risk| (new.name.as_str(), risk)));
-        let old = stored.map(|old| &old.spec);
+        let old = state.service_named(&new.name).map(|old| &old.spec);
         let is_unchanged = |old: &ServiceSpec| {
             written(old).eq(written(new)) && old.task_template.placement == new.task_template.placement
         };
@@ -106,48 +98,6 @@ pub(super) fn risks<'a>(
                     .into_iter()
                     .map(|risk| (new.name.as_str(), risk)),
             );
-        }
-    }
-    all
-}
-
-/// The data of a service's only replica that further replicas would write to. A strict one would wait instead, unless it shares.
-fn of_replicas(state: &State, old: &Service, new: &ServiceSpec) -> Vec<Risk> {
-    let has_several = |spec: &ServiceSpec| matches!(spec.mode.kind(), ModeKind::Replicated { replicas: 2.. });
-    let options = ServiceOptions::of(&new.labels);
-    let is_unconfirmed = match options.shared {
-        Shared::No => options.affinity == Affinity::Sticky,
-        _ => new.labels.contains_key(DERIVED_SHARING),
-    };
-    let placement = new.task_template.placement.as_ref();
-    if !(is_unconfirmed && is_guarded(&new.labels) && has_several(new))
-        || has_several(&old.spec)
-        || old.previous_spec.as_ref().is_some_and(has_several)
-        || placement.is_some_and(|placement| placement.max_replicas == 1)
-    {
-        return Vec::new();
-    }
-    let mut all = Vec::new();
-    for (mount, data) in written(&old.spec) {
-        let is_common = !mount.source.contains("{{")
-            && !options.is_shared_path(data.as_str())
-            && written(new).any(|(_, own)| own == data);
-        for placed in mounts::replicas(state, old, mount)
-            .into_iter()
-            .filter(|_| is_common)
-        {
-            all.push(Risk {
-                subject: data.to_string(),
-                message: format!(
-                    "its replica writes to {data} on {}, and a second server may corrupt it: keep one replica; if several can \
-                     share it, set the service label {VOLUME_SHARED}=replicas",
-                    node_name(state, &placed.node)
-                ),
-                data: data.clone(),
-                node: placed.node,
-                evidence: Evidence::LocalFiles,
-                alias: None,
-            });
         }
     }
     all

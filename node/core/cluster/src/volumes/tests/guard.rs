@@ -259,6 +259,20 @@ fn a_second_replica_on_the_same_files_needs_confirmation() {
     declared.labels.insert(DERIVED_SHARING.into(), "true".into());
     world.expect_refusal(declared, "shared=replicas");
 
+    let mut overlapping = service("s_db", "", "a:/d");
+    overlapping.update_config = from_value(json!({"Order": "start-first"})).expect("a configuration");
+    world.expect_refusal(overlapping.clone(), "stop-first");
+    running(overlapping.clone()).expect_refusal(overlapping, "");
+
+    for (first, phrase) in [
+        (service("s_db", "", "a:/d"), "keep one replica"),
+        (scaled("s_db", "", "a:/d"), ""),
+    ] {
+        let mut world = running(first);
+        world.remove("s_db");
+        world.expect_refusal(scaled("s_db", "", "a:/d"), phrase);
+        world.expect_refusal(scaled("s_renamed", "", "a:/d"), phrase);
+    }
     for (name, mounts) in [("plain", "a:/d"), ("s_db", "empty:/d"), ("s_db", "a:/d:ro")] {
         running(service(name, "", mounts)).expect_refusal(scaled(name, "", mounts), "");
     }
