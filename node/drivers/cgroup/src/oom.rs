@@ -17,8 +17,12 @@ pub(crate) fn kills_v1(dir: &Dir) -> Result<u64> {
 }
 
 pub(crate) fn has_hit_limit_v1(dir: &Dir) -> bool {
-    let failed = |name| matches!(dir.number(name), Ok(Some(1..)));
-    failed("memory.failcnt") || failed("memory.memsw.failcnt")
+    ["memory", "memory.memsw"].into_iter().any(|counter| {
+        let read = |file: &str| dir.number(&format!("{counter}.{file}")).ok().flatten();
+        // Linux 6.18 counts no failure at the limit of memory and swap together.
+        let peak = read("max_usage_in_bytes").zip(read("limit_in_bytes"));
+        matches!(read("failcnt"), Some(1..)) || peak.is_some_and(|(peak, limit)| peak >= limit)
+    })
 }
 
 pub(crate) fn kills_v2(dir: &Dir) -> Result<u64> {
