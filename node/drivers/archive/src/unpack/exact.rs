@@ -168,7 +168,11 @@ impl Unpacker {
         }
         let file = File::from(descriptor::reopen(fd, OFlags::WRONLY).map_err(&failed)?);
         resize(&file, member.size).map_err(&failed)?;
-        for &(offset, length) in holes {
+        for &(offset, mut length) in holes {
+            // ext4 frees the last, partial block only for a hole that goes beyond the file's end.
+            if offset.checked_add(length) == Some(member.size) {
+                length = length.saturating_add(member.size.wrapping_neg() % 4096);
+            }
             fallocate(
                 &file,
                 FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
