@@ -51,6 +51,7 @@ pub const ROLLED_BACK: Code = Code("rolled-back", "Rolled back", Warning);
 pub const NO_ELIGIBLE_NODE: Code = Code("no-eligible-node", "No node fits", Warning);
 
 pub const SECOND_SERVER: Code = Code("second-server", "Second server", Error);
+pub const DATA_LEFT_BEHIND: Code = Code("data-left-behind", "Data left behind", Warning);
 pub const SHARED_DATA: Code = Code("shared-data", "Shared data", Warning);
 
 pub const BACKUP_FAILED: Code = Code("backup-failed", "Backup failed", Error);

@@ -15,6 +15,7 @@ pub mod containers;
 mod history;
 pub mod host;
 mod ingress;
+mod left_data;
 mod list;
 pub mod message;
 pub mod networks;

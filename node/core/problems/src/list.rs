@@ -59,6 +59,7 @@ pub fn list(input: &Input<'_>) -> ProblemList {
         list.problems
             .retain(|found| !nodes::is_due_to_reboot(state, found, input.now));
         crate::sharing::add(state, &mut list);
+        list.problems.extend(crate::left_data::problems(state));
         list.advice
             .extend(advice::of_managers(state, voters.len()).filter(|_| input.has_leader));
         list.advice.extend(standbys::advice(state));

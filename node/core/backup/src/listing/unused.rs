@@ -5,6 +5,7 @@ use crate::containers::ANONYMOUS;
 use shoal_api_types::backup::{DataProtection, DataStatus, ListedKind, ListedVersion};
 use shoal_api_types::event::STACK;
 use shoal_api_types::volume::Volume;
+use shoal_node_core_cluster::data;
 use shoal_node_core_cluster::volumes::records;
 use shoal_raft_objects::{CopyState, VolumeStorage};
 use shoal_raft_store::State;
@@ -13,7 +14,7 @@ use shoal_raft_store::State;
 pub(super) fn outdated(state: &State, items: &[String]) -> Vec<String> {
     let copies = items.iter().flat_map(|name| records::named(state, name));
     copies
-        .filter(|copy| copy.state == CopyState::Outdated)
+        .filter(|copy| copy.state == CopyState::Outdated || data::left(state, copy).is_some())
         .filter_map(|copy| {
             let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
             Some(format!(

@@ -6,6 +6,7 @@ mod exclusions;
 mod global;
 pub mod groups;
 mod inherited;
+mod left;
 mod members;
 mod missing;
 pub mod protection;
@@ -16,6 +17,7 @@ mod site;
 mod tests;
 
 pub use inherited::end_inherited;
+pub use left::{Left, left};
 pub(crate) use members::{current, has_left, last_node, record};
 pub use missing::{Missing, missing};
 pub(crate) use missing::{advice_for_anonymous, is_required, is_required_by_other};

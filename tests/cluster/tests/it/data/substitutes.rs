@@ -402,3 +402,47 @@ fn a_replica_of_dockers_stack_waits_for_its_host_folder() {
     );
     assert_eq!(nodes.trim(), worker);
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn data_that_a_drain_leaves_behind_is_reported_with_both_remedies() {
+    let c = Cluster::form(1, 1);
+    let host = &c.hosts[0];
+    let (manager, worker) = (name(host), name(&c.hosts[1]));
+    let [empty, data] = [0, 1].map(|index| c.hosts[index].data_root().join("volumes/app_data/_data"));
+    let set = |node: &str, availability: &str| {
+        ok(host, &format!("node update --availability {availability} {node}"))
+    };
+    set(&manager, "pause");
+    Project::new(host, "app", &file("data: ", &[("db", "data:/d")]))
+        .docker("stack deploy --detach --resolve-image never -c compose.yaml app");
+    await_starts(&data, 1);
+    set(&manager, "active");
+    let drain = |starts| {
+        await_problem(host, "app_db=data-left-behind", false);
+        set(&worker, "drain");
+        await_starts(&empty, starts);
+        set(&worker, "active");
+        await_problem(host, "app_db=data-left-behind", true);
+    };
+    drain(1);
+    shoal(
+        host,
+        "data ls app",
+        0,
+        &[&format!("volume use {worker}/app_data")],
+    );
+    ok(host, "service scale app_db=0");
+    eventually("the copy is chosen", LIMIT, || {
+        let output = shoal_tests_harness::run(
+            &mut host.shoal_command(&words(&format!("volume use {worker}/app_data"))),
+        );
+        output.status.success().then_some(())
+    });
+    ok(host, "service scale -d app_db=1");
+    await_starts(&data, 2);
+
+    drain(2);
+    shoal(host, &format!("volume release {worker}/app_data"), 0, &[]);
+    await_problem(host, "app_db=data-left-behind", false);
+}
