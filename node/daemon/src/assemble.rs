@@ -206,7 +206,8 @@ async fn serve_with(
         [&proxies.http, &proxies.https, &proxies.no].map(String::clone),
     );
     backends.backup_jobs = Some(Arc::new(backup_jobs.clone()));
-    let backups = shoal_node_backups_scheduler::Scheduler::new(swarm.clone(), backup_jobs.clone());
+    let backups =
+        shoal_node_backups_scheduler::Scheduler::new(swarm.clone(), backup_jobs.clone(), &config.data_root);
     backends.backups = Some(Arc::new(backups.clone()));
     let problems = Arc::new(ProblemService {
         overlays: engine.overlays.clone(),

@@ -13,6 +13,7 @@ mod backup;
 mod discover;
 mod dispatch;
 mod listing;
+mod machine;
 mod maintain;
 mod manual;
 mod node_checks;
@@ -30,6 +31,7 @@ mod turns;
 use shoal_api_types::Timestamp;
 use shoal_node_backups_jobs::Jobs;
 use shoal_node_membership::Swarm;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::sync::{Mutex, RwLock};
@@ -45,10 +47,11 @@ pub struct Scheduler {
     /// Read-locked by each `shoal backup run`, so that its records are not taken for those of a former leader.
     requests: Arc<RwLock<()>>,
     checks: Arc<Mutex<node_checks::Checks>>,
+    copied: Arc<Mutex<Option<machine::Copied>>>,
 }
 
 impl Scheduler {
-    pub fn new(swarm: Swarm, jobs: Jobs) -> Self {
+    pub fn new(swarm: Swarm, jobs: Jobs, data_root: &Path) -> Self {
         Self {
             swarm,
             jobs,
@@ -57,6 +60,7 @@ impl Scheduler {
             cataloging: Arc::default(),
             requests: Arc::default(),
             checks: Arc::default(),
+            copied: Arc::new(Mutex::new(machine::Copied::detect(data_root))),
         }
     }
 }

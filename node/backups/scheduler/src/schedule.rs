@@ -26,7 +26,9 @@ impl Scheduler {
     /// Runs until it is dropped, which ends the scheduled jobs too.
     pub async fn keep_scheduling(self) {
         loop {
-            if self.has_work() {
+            if let Err(error) = self.pause_if_copied().await {
+                tracing::warn!(%error, "could not pause the backup targets yet");
+            } else if self.has_work() {
                 tokio::select! {
                     () = self.keep_discovering() => {}
                     () = self.keep_checking_nodes() => {}

@@ -8,6 +8,7 @@ use shoal_raft_objects::{BackupSource, BackupTarget};
 
 impl Scheduler {
     pub(crate) async fn target(&self, name: &str) -> Result<BackupTarget> {
+        self.pause_if_copied().await?;
         let mut all = self.swarm.stored::<BackupTarget>().await?.into_iter();
         all.find(|target| target.name == name)
             .ok_or_else(|| no_target(name))

@@ -205,6 +205,7 @@ impl Scheduler {
     }
 
     pub(crate) async fn pause(&self, name: Option<&str>, paused: bool) -> Result<Vec<String>> {
+        self.pause_if_copied().await?;
         let all = self.swarm.stored::<BackupTarget>().await?.into_iter();
         let names: Vec<_> = all
             .map(|target| target.name)

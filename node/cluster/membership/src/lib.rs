@@ -11,6 +11,7 @@ mod relocation;
 mod state_file;
 mod swarm;
 
+pub use address::external as external_addresses;
 pub use error::SwarmError;
 pub use shoal_node_manager::host;
 pub use shoal_raft_objects::FeatureLevel;

@@ -8,6 +8,7 @@ pub mod containers;
 pub mod coverage;
 pub mod history;
 pub mod listing;
+pub mod machine;
 pub mod records;
 pub mod restoring;
 pub mod retention;

@@ -174,7 +174,7 @@ fn paused(target: &BackupTarget, statuses: &[SourceStatus]) -> Option<Problem> {
     let why = match target.paused? {
         PauseReason::User => "an admin paused it",
         PauseReason::Existing => "it had backups when it was added",
-        PauseReason::Restored => "this cluster was recovered from a backup",
+        PauseReason::Restored => "this cluster was recovered from a backup, or copied from another server",
     };
     let is_overdue = statuses
         .iter()

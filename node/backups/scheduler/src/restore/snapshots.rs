@@ -142,6 +142,17 @@ impl Scheduler {
             if is_chosen(&choices.chosen, &series.source) {
                 continue;
             }
+            if let Some(last) = series.source.last.as_ref().filter(|last| {
+                version.is_none()
+                    && request.at.is_none()
+                    && series.snapshots.iter().all(|one| one.id != last.snapshot)
+            }) {
+                let warning = format!(
+                    "WARNING: its last backup, snapshot {:.8}, is no longer in {}, so snapshot {:.8} is used",
+                    last.snapshot, series.source.target, snapshot.id
+                );
+                progress.report(&series.source.name, warning);
+            }
             let mut choice = of_snapshot(series, snapshot);
             choice.items.retain(|item| {
                 !choices

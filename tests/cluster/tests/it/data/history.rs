@@ -208,3 +208,60 @@ fn a_new_leader_finishes_a_requested_backup() {
     let source = await_source(&c.hosts[0], "db.1", |source| source.last.is_some());
     assert!(!source.requested && source.failure.is_none(), "{source:?}");
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_clone_of_a_server_leaves_the_snapshots_of_the_original_alone() {
+    for has_swarm in [false, true] {
+        let mut world = World::new();
+        let mut original = single_host(&mut world);
+        if has_swarm {
+            ok(&original, "swarm init");
+        }
+        add_target(&original, world.dir());
+        ok(
+            &original,
+            &format!("create --name db -v data:/data {ON_REQUEST} -l shoal.backup.keep=1 {IMAGE} sleep 1000"),
+        );
+        let write = |host: &shoal_tests_harness::Host, text: &str| {
+            ok(host, "start db");
+            sh(host, "exec db", &format!("echo {text} >/data/file"));
+        };
+        write(&original, "production");
+        shoal(&original, "backup run db", 0, &[]);
+        let saved = snapshots(&original, "db");
+        ok(&original, "kill db");
+        original.stop();
+
+        let mut clone = world.host();
+        clone.install(Tool::Restic);
+        let (from, to) = (original.data_root(), clone.data_root());
+        script(
+            world.dir(),
+            &format!("mkdir -p {0}; cp -ax {1}/. {0}", to.display(), from.display()),
+        );
+        clone.start();
+        write(&clone, "staging");
+        shoal(&clone, "backup run db", 1, &["is paused"]);
+        shoal(
+            &clone,
+            "status",
+            1,
+            &["copied from another server", "shoal backup resume store"],
+        );
+        ok(&clone, "kill db");
+        clone.stop();
+
+        original.start();
+        assert_eq!(snapshots(&original, "db"), saved);
+        shoal(&original, "backup run db", 0, &[]);
+        original.stop();
+
+        // It replaces the original, and is asked only once.
+        clone.start();
+        shoal(&clone, "backup resume", 0, &[]);
+        clone.stop();
+        clone.start();
+        shoal(&clone, "backup run db", 0, &[]);
+    }
+}
