@@ -113,6 +113,11 @@ async fn change(s: &Session, m: &ArgMatches, verb: &str) -> Result<u8> {
 
 pub async fn remove(s: &Session, m: &ArgMatches) -> Result<u8> {
     let remove = async |name: &str| {
+        if let Some((node, path)) = name.split_once("//").filter(|(node, _)| !node.is_empty()) {
+            return Err(Error::Target(format!(
+                "/{path} is a host path, not a volume: give it up with `shoal volume release {name}`, and delete it on {node} yourself"
+            )));
+        }
         let path = query(
             &format!("/volumes/{}", crate::parse::segment(name)?),
             &[("force", flag(m, "force"))],
