@@ -13,8 +13,8 @@ use shoal_api_types::swarm::{DrainPlan, MoveStatus};
 use shoal_api_types::volume::VolumeListResponse;
 
 const HELP: &str = "\
-Without --move-volumes, all data stays on NODE. The replicas of `shoal stack deploy` and those with
-shoal.volumes.affinity=strict wait for it; others start on other nodes with empty volumes.
+Without --move-volumes, all data stays on NODE. The replicas of `shoal stack deploy`, the only replica of any stack's
+service and those with shoal.volumes.affinity=strict wait for it; others start on other nodes with empty volumes.
 With it, each local volume that a service needs moves first, as with `shoal service move`, and the node is drained
 only if all of them have moved. After an interruption or a failure, repeat the command.
 

@@ -150,8 +150,8 @@ fn volume_note(state: &State, slot: &Slot) -> Option<String> {
         _ if task::is_assigned(task) => return Some(note),
         // Neither a drain nor the label releases a replica that moves.
         _ if crate::moves::pinned_node(state, task).is_some() => return Some(note),
-        Affinity::Sticky => "drain the node or ",
-        Affinity::Strict | Affinity::None => "",
+        Affinity::Sticky if binding.remedy.is_none() => "drain the node or ",
+        _ => "",
     };
     Some(format!(
         "{note} To start it elsewhere without the data, {drain}label the service {}=none.",

@@ -178,6 +178,7 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
             standby::advice(draft.state(), task).or_else(|| data::advice_for_anonymous(draft.state(), task))
         })
         .flatten();
+    let advice = binding.add_remedy(advice);
     let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
     if binding.nodes.is_empty() {
         return refuse(draft, task, &Reasons::new(&format!("{binding}{advice}"), ""));

@@ -312,10 +312,11 @@ pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
             .iter()
             .any(|record| record.source.last.is_some() && record.source.subject.members.contains(name))
     {
-        ways.push(format!(
-            "`shoal data restore {name}.{}` restores the last backup",
-            task.slot
-        ));
+        let effect = match ways.is_empty() {
+            true => "restores the last backup",
+            false => "continues from the newer of the standby copy and the last backup",
+        };
+        ways.push(format!("`shoal data restore {name}.{}` {effect}", task.slot));
     }
     (!ways.is_empty()).then(|| ways.join("; "))
 }

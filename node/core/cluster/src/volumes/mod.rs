@@ -2,7 +2,7 @@
 //!
 //! Each node's copy of a local volume has a record. A strict replica starts only on the current copy of data that exists
 //! ([`placement`]), and only beside writers with which it declares to share it ([`writers`]). Other replicas find their data by the
-//! same records, but do not always wait for it.
+//! same records, but do not always wait for it, unless they are its [`sole`] writer in a stack.
 //!
 //! The leader's step keeps the [`records`] in line with the tasks. The manager adds what the nodes report in a [`survey`], and
 //! answers a deploy with a [`plan()`]. The [`Guard`] refuses changes that would break these rules.
@@ -16,6 +16,7 @@ mod plan;
 pub mod records;
 pub mod restore;
 pub mod restore_hold;
+mod sole;
 pub mod survey;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ pub(crate) use placement::{
 pub use plan::{note_silent_nodes, plan, warnings};
 pub(crate) use shoal_api_types::labels::Affinity;
 pub use shoal_node_core_host::data::{data_folder, is_system_path};
+pub(crate) use sole::{must_stay, written};
 pub(crate) use writers::{conflict, is_exclusive, obstacle};
 
 use shoal_api_types::event::STACK;

@@ -23,6 +23,8 @@ pub(crate) struct Binding {
     /// Empty if the node was removed, or if the task has to wait for something else.
     pub nodes: Vec<Arc<Node>>,
     pub cause: Cause,
+    /// Set if a sticky replica would not leave even a drained node: the ways to start it on another.
+    pub remedy: Option<String>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -56,7 +58,12 @@ impl Binding {
             ),
             (None, None) => format!("volume {volume} is on a removed node"),
         };
-        Self { text, nodes, cause }
+        Self {
+            text,
+            nodes,
+            cause,
+            remedy: None,
+        }
     }
 
     fn waiting(text: String, cause: Cause) -> Self {
@@ -64,11 +71,17 @@ impl Binding {
             text,
             nodes: Vec::new(),
             cause,
+            remedy: None,
         }
     }
 
     pub fn allows(&self, node: &Node) -> bool {
         self.nodes.iter().any(|own| own.id == node.id)
+    }
+
+    pub fn add_remedy(&self, advice: Option<String>) -> Option<String> {
+        let all = advice.into_iter().chain(self.remedy.clone());
+        all.reduce(|advice, remedy| format!("{advice}; {remedy}"))
     }
 
     pub fn is_for_data(&self) -> bool {
@@ -135,6 +148,7 @@ fn beside(state: &State, owner: &str, own: Option<Binding>) -> Binding {
         text,
         nodes,
         cause: Cause::Task,
+        remedy: None,
     }
 }
 
@@ -147,7 +161,7 @@ impl Replica<'_> {
             || self.options.group.is_some()
             || self.spec.is_some_and(|spec| Policy::of(spec) == Policy::Wait);
         let mut names = self.names();
-        if let Some(binding) = self.locate_recovered(&names) {
+        if let Some(binding) = self.locate_recovered(&names).or_else(|| self.locate_kept()) {
             return Some(binding);
         }
         if names.is_empty() {

@@ -156,13 +156,26 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
         .filter(|name| name.mounted)
     {
         let (state, node) = (draft.state(), &task.node_id);
-        let (replica, text) = (Replica::of(state, task), name.at(state, node));
+        let text = name.at(state, node);
         if get(state, &text, node).is_some_and(|copy| is_network_folder(copy))
             && data::is_required(state, task)
             && name.is_among(&awaited)
         {
             existing.push(text.clone());
         }
+        if let Some(copy) = get(state, &text, node)
+            && copy.state == CopyState::Current
+            && copy.empty
+            && !name.generated
+        {
+            let used = Volume {
+                empty: false,
+                ..Volume::clone(copy)
+            };
+            draft.put_volume(used);
+        }
+        let state = draft.state();
+        let replica = Replica::of(state, task);
         // The move records its target when the copy is complete.
         if is_shared_storage(state, name, node) || (!task.move_id.is_empty() && is_moving(state, &text)) {
             continue;
@@ -239,6 +252,7 @@ impl Replica<'_> {
             _ => return None,
         };
         let mut record = changed(state, &text, &task.node_id, to);
+        record.empty &= name.generated || !occupies(task);
         record.missing =
             get(state, &text, &task.node_id).is_some_and(|old| old.missing) && !(has_run && occupies(task));
         Some(self.used(record))

@@ -68,7 +68,7 @@ fn was_admitted(task: &Task) -> bool {
 impl<'a> Replica<'a> {
     /// A volume on `node` that only one of the replica's tasks may have at a time.
     pub(super) fn exclusive_volume(&self, node: &NodeId) -> Option<VolumeName> {
-        if !self.is_strict() || self.options.shared != Shared::No {
+        if self.options.shared != Shared::No {
             return None;
         }
         let state = self.state;
@@ -76,7 +76,12 @@ impl<'a> Replica<'a> {
             name.generated
                 && records::get(state, &name.at(state, node), node).is_some_and(|record| record.empty)
         };
-        let mut names = self.names().into_iter();
+        let all = if self.is_strict() {
+            self.names()
+        } else {
+            Vec::new()
+        };
+        let mut names = all.into_iter().chain(self.sole_names());
         names.find(|name| name.writes && !is_external(state, name, node) && !is_unused(name))
     }
 

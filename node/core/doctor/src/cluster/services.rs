@@ -1,7 +1,8 @@
 //! The checklist's items for services and their data.
 
 use super::state::{Checked, State, advise};
-use shoal_api_types::labels::{Affinity, ServiceOptions};
+use shoal_api_types::event::STACK;
+use shoal_api_types::labels::{Affinity, ServiceOptions, VOLUME_AFFINITY};
 use shoal_api_types::swarm::{CopyState, ModeKind, ServiceSpec, VolumeRecord};
 
 /// One note for the long-running services that have a risk.
@@ -33,7 +34,12 @@ pub(super) fn affinity(state: &State) -> Checked {
         "these services start on empty volumes if their node is drained or removed",
         "run `shoal service update --label-add shoal.volumes.affinity=strict SERVICE`",
         |spec| {
-            ServiceOptions::of(&spec.labels).affinity == Affinity::Sticky
+            // A stack's only replica waits for its data without a label.
+            let waits = spec.labels.contains_key(STACK)
+                && !spec.labels.contains_key(VOLUME_AFFINITY)
+                && matches!(spec.mode.kind(), ModeKind::Replicated { replicas: ..2 });
+            !waits
+                && ServiceOptions::of(&spec.labels).affinity == Affinity::Sticky
                 && records.iter().any(|record| is_data_of(spec, record))
         },
     )

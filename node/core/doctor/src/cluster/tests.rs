@@ -103,3 +103,12 @@ fn a_failed_request_never_passes_a_check() {
     assert_eq!(checks_with(Status::Error, &state), "problems");
     assert!(checks_with(Status::Skipped, &state).starts_with("data "));
 }
+
+#[test]
+fn a_stacks_only_replica_needs_no_affinity() {
+    let mut state = new_cluster();
+    let db = &mut state.services.as_mut().unwrap()[1].spec;
+    db.labels
+        .insert(shoal_api_types::event::STACK.into(), "shop".into());
+    assert!(!checks_with(Status::Note, &state).contains("affinity"));
+}

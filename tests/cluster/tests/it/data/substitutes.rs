@@ -392,8 +392,15 @@ fn a_replica_of_dockers_stack_waits_for_its_host_folder() {
     eventually("the replica waits", LIMIT, || {
         assert_eq!(starts(&folder), 1, "it has started on another node");
         let tasks = ok(&c.hosts[0], "service ps --no-trunc app_db");
-        tasks.contains(&format!("is on {worker}")).then_some(())
+        (tasks.contains(&format!("is on {worker}")) && tasks.contains("shoal.volumes.shared-paths"))
+            .then_some(())
     });
+    shoal(
+        &c.hosts[0],
+        &format!("volume rm {worker}/{}", folder.display()),
+        1,
+        &["is a host path"],
+    );
     c.hosts[1].start();
     await_starts(&folder, 2);
     let nodes = ok(
@@ -405,44 +412,86 @@ fn a_replica_of_dockers_stack_waits_for_its_host_folder() {
 
 #[test]
 #[ignore = "slow: tests/run long data"]
-fn data_that_a_drain_leaves_behind_is_reported_with_both_remedies() {
+fn a_replica_of_dockers_stack_leaves_its_files_only_on_request() {
     let c = Cluster::form(1, 1);
     let host = &c.hosts[0];
     let (manager, worker) = (name(host), name(&c.hosts[1]));
-    let [empty, data] = [0, 1].map(|index| c.hosts[index].data_root().join("volumes/app_data/_data"));
+    let files = |index: usize, volume: &str| {
+        c.hosts[index]
+            .data_root()
+            .join(format!("volumes/app_{volume}/_data"))
+    };
     let set = |node: &str, availability: &str| {
         ok(host, &format!("node update --availability {availability} {node}"))
     };
     set(&manager, "pause");
-    Project::new(host, "app", &file("data: ", &[("db", "data:/d")]))
+    let services = [("db", "data:/d"), ("cache", "cache:/d"), ("web", "unused:/other")];
+    Project::new(host, "app", &file("data: , cache: , unused: ", &services))
         .docker("stack deploy --detach --resolve-image never -c compose.yaml app");
-    await_starts(&data, 1);
-    set(&manager, "active");
-    let drain = |starts| {
-        await_problem(host, "app_db=data-left-behind", false);
-        set(&worker, "drain");
-        await_starts(&empty, starts);
-        set(&worker, "active");
-        await_problem(host, "app_db=data-left-behind", true);
+    await_starts(&files(1, "data"), 1);
+    await_starts(&files(1, "cache"), 1);
+    let await_task = |service: &str, text: &str| {
+        let line = format!("service ps --no-trunc -f desired-state=running app_{service}");
+        eventually(&format!("a task of {service} shows {text}"), LIMIT, || {
+            ok(host, &line).contains(text).then_some(())
+        });
     };
-    drain(1);
+    await_task("web", "Running");
+    set(&manager, "active");
+    has(
+        &shoal(host, &format!("node drain --dry-run {worker}"), 0, &[]),
+        "waits",
+    );
+    set(&worker, "drain");
+    await_task("db", "shoal.volumes.affinity=none");
+    await_task("cache", "shoal.volumes.affinity=none");
+    await_task("web", &manager);
+    assert!(!files(0, "data").exists() && !files(0, "cache").exists());
+
+    ok(
+        host,
+        "service update -d --label-add shoal.volumes.affinity=none app_cache",
+    );
+    await_starts(&files(0, "cache"), 1);
+    shoal(host, &format!("service move app_db.1 {manager}"), 0, &[]);
+    await_starts(&files(0, "data"), 2);
+    await_problem(host, "app_db=data-left-behind", false);
+    await_problem(host, "app_web=data-left-behind", false);
+
+    // Without the label, the cache is like a service that an earlier release has moved.
+    ok(
+        host,
+        "service update -d --label-rm shoal.volumes.affinity app_cache",
+    );
+    await_problem(host, "app_cache=data-left-behind", true);
     shoal(
         host,
         "data ls app",
         0,
-        &[&format!("volume use {worker}/app_data")],
+        &[&format!("volume use {worker}/app_cache")],
     );
-    ok(host, "service scale app_db=0");
-    eventually("the copy is chosen", LIMIT, || {
-        let output = shoal_tests_harness::run(
-            &mut host.shoal_command(&words(&format!("volume use {worker}/app_data"))),
-        );
-        output.status.success().then_some(())
-    });
-    ok(host, "service scale -d app_db=1");
-    await_starts(&data, 2);
+    shoal(host, &format!("volume release {worker}/app_cache"), 0, &[]);
+    await_problem(host, "app_cache=data-left-behind", false);
+}
 
-    drain(2);
-    shoal(host, &format!("volume release {worker}/app_data"), 0, &[]);
-    await_problem(host, "app_db=data-left-behind", false);
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn start_first_gives_a_stacks_files_no_second_server() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let text = file("data: ", &[("db", "data:/d")])
+        .replace("monitor: 300ms", "monitor: 1s, order: start-first")
+        .replace(
+            "exec sleep 999",
+            "while hostname >> /d/writers; do sleep 0.05; done",
+        );
+    Project::new(host, "app", &text)
+        .docker("stack deploy --detach --resolve-image never -c compose.yaml app");
+    let data = host.data_root().join("volumes/app_data/_data");
+    await_starts(&data, 1);
+    ok(host, "service update --force app_db");
+    let text = fs::read_to_string(data.join("writers")).unwrap();
+    let mut writers: Vec<&str> = text.lines().collect();
+    writers.dedup();
+    assert_eq!(writers.len(), 2, "{writers:?}");
 }

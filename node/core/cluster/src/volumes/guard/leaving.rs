@@ -4,8 +4,8 @@ use super::mounts::{self, Placed, covering, driver_option, has_mount, has_starte
 use super::{Evidence, Risk, node_name};
 use crate::constraint;
 use crate::task::{is_wanted, occupies};
-use crate::volumes::{Affinity, Replica, VolumeName, is_ruled_out, prototypes, records};
-use shoal_api_types::labels::ServiceOptions;
+use crate::volumes::{Affinity, Binding, Replica, VolumeName, is_ruled_out, prototypes, records};
+use shoal_api_types::labels::{ServiceOptions, is_disposable};
 use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::swarm::ModeKind;
 use shoal_node_core_host::data::{Location, absolute, is_guarded, repository, unless_confirmed};
@@ -291,6 +291,7 @@ impl Change<'_> {
     fn compare_nodes(&mut self, old: Option<&Service>) {
         let (state, new) = (self.state, self.new);
         if ServiceOptions::of(&new.labels).affinity != Affinity::Sticky
+            || is_disposable(&new.labels)
             || new.task_template.mounts().all(|mount| mount.read_only)
             || !matches!(new.mode.kind(), ModeKind::Replicated { replicas: 1.. })
         {
@@ -336,12 +337,19 @@ impl Change<'_> {
     }
 }
 
-/// The copies of the service's data that its replicas would neither reach nor wait for.
+/// The copies of the service's data that its replicas would leave, or that their own constraints would keep them from.
 fn unreachable(state: &State, spec: &ServiceSpec) -> BTreeSet<(String, NodeId)> {
     let mut all = BTreeSet::new();
     for task in prototypes(state, spec) {
         let replica = Replica::with(state, &task, Some(spec));
-        if replica.locate().is_some() {
+        let is_excluded = |binding: &Binding| {
+            binding.remedy.is_some()
+                && binding
+                    .nodes
+                    .iter()
+                    .any(|node| !constraint::satisfies(node, &task.spec))
+        };
+        if replica.locate().is_some_and(|binding| !is_excluded(&binding)) {
             continue;
         }
         let is_usable = |id: &NodeId| {

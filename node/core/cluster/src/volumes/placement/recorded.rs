@@ -1,8 +1,10 @@
-//! The bindings that only the records show: to the rest of a data set, to a host folder outside a group, and to data from before a recovery.
+//! The bindings that only the records show: to the rest of a data set, to a stack's files, to a host folder outside a group, and to data from
+//! before a recovery.
 
 use super::{Binding, Cause, is_ruled_out};
-use crate::task::is_assigned;
+use crate::task::{is_assigned, is_lost};
 use crate::volumes::{Replica, VolumeName, records};
+use shoal_api_types::labels::{SHARED_PATHS, VOLUME_AFFINITY};
 use shoal_raft_objects::CopyState;
 
 impl Replica<'_> {
@@ -21,11 +23,29 @@ impl Replica<'_> {
             text: format!("its data belongs with that of {set} on {}", node.display_name()),
             nodes: vec![node.clone()],
             cause: Cause::Reservation,
+            remedy: None,
+        })
+    }
+
+    /// A stack's replica waits for the files that only it writes to, whatever happens to their node.
+    pub(super) fn locate_kept(&self) -> Option<Binding> {
+        let (name, copy) = self.kept_copy()?;
+        let mut remedy =
+            format!("if the service can start without these files, label it {VOLUME_AFFINITY}=none");
+        if name.is_path() {
+            remedy += &format!("; if all nodes have them, list the folder in {SHARED_PATHS}");
+        }
+        if !is_lost(self.state.node(&copy.node).map(|node| &**node)) {
+            remedy = format!("move it with `shoal service move`, or {remedy}");
+        }
+        Some(Binding {
+            remedy: Some(remedy),
+            ..Binding::new(self.state, &name, std::slice::from_ref(&copy.node), Cause::Data)
         })
     }
 
     /// A single replica that has neither a volume nor a group stays with the host folder that it used last, if it is strict or in
-    /// a stack. As with a volume, a sticky one leaves when an operator rules that node out.
+    /// a stack. As with a volume, an expressly sticky one leaves when an operator rules that node out.
     pub(super) fn locate_folder(&self) -> Option<Binding> {
         if (!self.is_strict() && self.stack().is_empty()) || !self.has_one_copy() {
             return None;

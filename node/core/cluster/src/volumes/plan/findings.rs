@@ -38,19 +38,6 @@ impl Planner<'_> {
         }
         let config = member.spec.update_config.as_ref();
         let starts_first = config.is_some_and(|config| config.order == "start-first");
-        let is_written =
-            |name: &VolumeName| name.writes && !matches!(replica.place(name), Place::External(_));
-        if starts_first
-            && member.spec.labels.contains_key(STACK)
-            && (replica.options.affinity, replica.options.shared) == (Affinity::Sticky, Shared::No)
-            && let Some(name) = replica.names().into_iter().find(is_written)
-        {
-            self.notes.insert(finding(member, format!(
-                "during its start-first updates two tasks write to volume {}, which can corrupt a database: use stop-first, or if they can \
-                 share it, label the service {VOLUME_SHARED}=replicas",
-                name.shown(None)
-            )));
-        }
         if starts_first
             && let Some(name) =
                 replica.exclusive_volume(&node.map(|node| node.id.clone()).unwrap_or_default())

@@ -35,7 +35,12 @@ pub(super) fn compose(mut spec: ServiceSpec) -> ServiceSpec {
     spec
 }
 
-fn on(node: &str, mut spec: ServiceSpec) -> ServiceSpec {
+pub(super) fn disposable(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.labels.insert("shoal.data".into(), "disposable".into());
+    spec
+}
+
+pub(super) fn on(node: &str, mut spec: ServiceSpec) -> ServiceSpec {
     let placement = json!({"Constraints": [format!("node.hostname=={node}")]});
     spec.task_template.placement = from_value(placement).expect("a placement");
     spec
@@ -154,10 +159,17 @@ fn a_deploy_does_not_send_a_replica_to_another_node() {
     }
     let mut world = running(service("s_db", STRICT, "a:/d"));
     world.set("n1", Availability::Drain);
-    world.expect_refusal(service("s_db", "", "a:/d"), "a@n1");
-    world.expect_refusal(service("s_db", "affinity=none", "a:/d"), "");
-    world.remove("s_db");
-    world.expect_refusal(service("s_db", "", "a:/d"), "a@n1");
+    for _ in 0..2 {
+        world.expect_refusal(service("s_db", "affinity=sticky", "a:/d"), "a@n1");
+        world.expect_refusal(on("n2", service("s_db", "", "a:/d")), "a@n1");
+        world.expect_refusal(service("s_db", "affinity=none", "a:/d"), "");
+        world.expect_refusal(disposable(service("s_db", "", "a:/d")), "");
+        // It waits.
+        world.expect_refusal(service("s_db", "", "a:/d"), "");
+        if world.state.service_named("s_db").is_some() {
+            world.remove("s_db");
+        }
+    }
 }
 
 #[test]
@@ -261,8 +273,8 @@ fn a_second_replica_on_the_same_files_needs_confirmation() {
 
     let mut overlapping = service("s_db", "", "a:/d");
     overlapping.update_config = from_value(json!({"Order": "start-first"})).expect("a configuration");
-    world.expect_refusal(overlapping.clone(), "stop-first");
-    running(overlapping.clone()).expect_refusal(overlapping, "");
+    world.expect_refusal(overlapping, "");
+    world.expect_refusal(disposable(scaled("s_db", "", "a:/d")), "");
 
     for (first, phrase) in [
         (service("s_db", "", "a:/d"), "keep one replica"),

@@ -4,6 +4,7 @@ use super::guard::{compose, service};
 use super::{GROUP, STRICT, World};
 use crate::data::{self, DataSet, protection};
 use crate::orchestrator::stopping;
+use crate::volumes::restore::Restore;
 use crate::volumes::{records, restore_hold};
 use shoal_api_types::labels::{BACKUP, BACKUP_KEEP, STACK_REVISION};
 use shoal_api_types::swarm::ServiceCommand;
@@ -131,9 +132,9 @@ fn only_a_strict_replica_stays_with_its_folder() {
 }
 
 #[test]
-fn a_stacks_replica_waits_for_its_folder_until_its_node_is_drained() {
+fn an_expressly_sticky_replica_waits_for_its_folder_until_its_node_is_drained() {
     let mut world = World::new();
-    world.deploy(service("s_db", "", "/srv/db:/d"));
+    world.deploy(service("s_db", "affinity=sticky", "/srv/db:/d"));
     let task = world.state.tasks().iter().next().expect("a task").clone();
     let bound =
         |world: &World| crate::volumes::binding(&world.state, &task).map(|binding| binding.to_string());
@@ -207,7 +208,7 @@ fn a_global_service_has_a_set_on_each_node() {
     };
     let nodes = |own: &str, requested: Option<&str>| {
         let (subject, requested) = (subject(own), requested.map(Into::into));
-        let nodes = super::Restore::new(&world.state, &subject, &[]).nodes(requested.as_ref());
+        let nodes = Restore::new(&world.state, &subject, &[]).nodes(requested.as_ref());
         nodes.map_or(String::new(), |all| {
             all.iter().map(|node| node.id.as_str()).collect()
         })
