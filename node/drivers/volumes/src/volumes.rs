@@ -237,9 +237,11 @@ impl Volumes {
         self.unlist(name).map(delete_later)
     }
 
-    /// As [`Self::remove`], but returns only when the files are deleted.
-    pub fn remove_now(&self, name: &str) -> Result<()> {
-        self.unlist(name).map(|trash| delete(&trash))
+    /// As [`Self::remove`], but returns only when the files are deleted. Returns the directory with those that could not be.
+    pub fn remove_now(&self, name: &str) -> Result<Option<PathBuf>> {
+        let trash = self.unlist(name)?;
+        delete(&trash);
+        Ok(trash.exists().then_some(trash))
     }
 
     /// Takes its name from a volume, and returns its directory.

@@ -237,8 +237,9 @@ impl VolumeTable {
 
     pub(super) fn delete_kept(&self, copy: &KeptCopy) -> Result<()> {
         let (location, note) = (&copy.location, self.note(&copy.name, copy.until));
+        let mut remains = None;
         if self.is_retired(location) {
-            self.driver().remove(location).map_err(error)?;
+            remains = self.driver().remove_now(location).map_err(error)?;
             self.emit("destroy", location, LOCAL);
             self.locks.changed.send_replace(());
         } else if location.starts_with('/') {
@@ -249,7 +250,14 @@ impl VolumeTable {
             }
             spot::delete(&doomed).map_err(io("remove", doomed.display()))?;
         }
-        file::remove(&note).map_err(io("remove", note.display()))
+        file::remove(&note).map_err(io("remove", note.display()))?;
+        remains.map_or(Ok(()), |path| {
+            Err(Error::conflict(format!(
+                "could not delete all files of {location}, as if one is immutable or a mount point: the daemon's log has the cause; \
+                 delete {} yourself",
+                path.display()
+            )))
+        })
     }
 
     /// One file, or with an empty `path` all of the copy: a directory as an archive.

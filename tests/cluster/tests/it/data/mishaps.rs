@@ -280,3 +280,30 @@ fn a_standby_follows_a_restore_and_gets_its_folder_from_a_snapshot() {
         &[&format!("volume use {}/data", name(&c.hosts[owner]))],
     );
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn the_removal_of_a_version_names_the_files_that_remain() {
+    let mut world = World::new();
+    let host = single_host(&mut world);
+    add_target(&host, world.dir());
+    ok(
+        &host,
+        &format!("run -d --name app --stop-signal KILL -l shoal.backup=store -v app:/d {IMAGE} sleep 999"),
+    );
+    sh(&host, "exec app", "echo rows >/d/f");
+    shoal(&host, "backup run app", 0, &[]);
+    let output = shoal(&host, "data restore app", 0, &["To go back"]);
+    let version = output.rsplit(' ').next().unwrap();
+    script(&host, "chattr +i data/volumes/app.until*/_data/f");
+    let output = shoal_tests_harness::run(
+        &mut host.shoal_command(&words(&format!("data rm app --version {version}"))),
+    );
+    script(&host, "chattr -i data/volumes/.half-gone-*/_data/f");
+    crate::compose::check_output(
+        "data rm",
+        output,
+        1,
+        &["could not delete all files", ".half-gone-0-app"],
+    );
+}
