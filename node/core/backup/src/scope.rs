@@ -16,6 +16,9 @@ use shoal_api_types::labels::{
 use shoal_raft_objects::BackupTarget;
 use std::collections::{BTreeMap, BTreeSet};
 
+pub const OMITS_FOLDERS: &str =
+    "its backups began without host folders: to save them too, set the label shoal.backup.scope=all";
+
 #[derive(Default)]
 pub struct Scope {
     pub targets: Vec<BackupTarget>,
@@ -58,7 +61,9 @@ impl Scope {
                 let series = self.series(&wanted).filter(|_| !saves_all(&owner.labels));
                 if series.is_some_and(omits_folders) {
                     wanted.subject.omits_folders = true;
-                    wanted.subject.folders.clear();
+                    if !std::mem::take(&mut wanted.subject.folders).is_empty() {
+                        wanted.notes.push(OMITS_FOLDERS.into());
+                    }
                 }
                 if !all.iter_mut().any(|(_, first)| first.absorbs(&wanted)) {
                     all.push((set, wanted));

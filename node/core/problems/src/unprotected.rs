@@ -4,12 +4,22 @@ use crate::backups::Backups;
 use crate::codes::DATA_UNPROTECTED;
 use shoal_api_types::backup::{SourceKind, Subject};
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
+use shoal_node_core_backup::scope::OMITS_FOLDERS;
 use shoal_node_core_backup::{coverage, services};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NAMES_MAX: usize = 5;
 const DISPOSABLE: &str = "if the data is not needed, set the label shoal.data=disposable";
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Gap {
+    /// No target can save it.
+    Mounts,
+    Backup,
+    /// An earlier release began its backups.
+    Scope,
+}
 
 /// `all` is the data of plain containers.
 pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subject>) -> Vec<Problem> {
@@ -21,8 +31,8 @@ pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subj
                 .map(|set| set.valued()),
         );
     }
-    // By stack, and by whether a target can save it.
-    let mut found: BTreeMap<(&str, bool), BTreeSet<&str>> = BTreeMap::new();
+    // By stack.
+    let mut found: BTreeMap<(&str, Gap), BTreeSet<&str>> = BTreeMap::new();
     for data in &all {
         let coverage = coverage::of_data(data, backups.sources.iter().map(|record| &record.source));
         let mut subjects = coverage.sources.iter().map(|source| &source.subject);
@@ -31,21 +41,27 @@ pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subj
                 && own.members.iter().any(|member| data.members.contains(member))
         });
         if !coverage.omitted.is_empty() && !is_handled {
-            let can_be_saved = coverage.omitted.len() > data.skipped.len();
-            found
-                .entry((&data.stack, can_be_saved))
-                .or_default()
-                .insert(&data.owner);
+            let gap = match () {
+                _ if coverage.omitted.len() <= data.skipped.len() => Gap::Mounts,
+                _ if coverage.sources.iter().any(|source| source.subject.omits_folders) => Gap::Scope,
+                _ => Gap::Backup,
+            };
+            found.entry((&data.stack, gap)).or_default().insert(&data.owner);
         }
     }
-    let advise = |((stack, can_be_saved), names): ((&str, bool), BTreeSet<&str>)| {
+    let advise = |((stack, gap), names): ((&str, Gap), BTreeSet<&str>)| {
         let mut list = Vec::from_iter(names.iter().copied().take(NAMES_MAX)).join(", ");
         if names.len() > NAMES_MAX {
             list += &format!(" and {} others", names.len() - NAMES_MAX);
         }
-        let (topic, reason, remedy) = match can_be_saved {
-            true => ("backup", format!("data of {list} has no backup"), remedy(backups)),
-            false => (
+        let (topic, reason, remedy) = match gap {
+            Gap::Backup => ("backup", format!("data of {list} has no backup"), remedy(backups)),
+            Gap::Scope => (
+                "scope",
+                format!("the host folders of {list} have no backup"),
+                OMITS_FOLDERS.into(),
+            ),
+            Gap::Mounts => (
                 "mounts",
                 format!("data of {list} cannot be backed up: it is in an anonymous or external volume"),
                 "keep it in a named local volume or host folder".into(),

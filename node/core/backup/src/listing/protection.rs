@@ -1,5 +1,6 @@
 //! Sums up a set's backups and its standby copy in one word.
 
+use crate::scope::OMITS_FOLDERS;
 use shoal_api_types::backup::{DataProtection, SourceStatus};
 use shoal_api_types::swarm::StandbyStatus;
 
@@ -30,6 +31,9 @@ pub(super) fn judge(
         None => return (DataProtection::Unprotected, notes),
     };
     notes.extend(omitted.iter().map(|item| format!("not backed up: {item}")));
+    if !omitted.is_empty() && backups.iter().any(|status| status.source.subject.omits_folders) {
+        notes.push(OMITS_FOLDERS.into());
+    }
     let states = [
         (is_stale, DataProtection::Stale),
         (is_pending, DataProtection::Pending),

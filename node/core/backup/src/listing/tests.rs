@@ -86,6 +86,14 @@ fn only_a_whole_and_current_backup_protects() {
     };
     facts.containers[0].folders.push("/srv/files".into());
     assert_eq!(listed(&facts, ""), ["db partial: live s1"]);
+    facts.sources[0].source.subject.omits_folders = true;
+    assert!(
+        entries(&facts, "")[0]
+            .status
+            .notes
+            .concat()
+            .contains("shoal.backup.scope=all")
+    );
     facts.sources[0].source.subject = facts.containers[0].valued();
     let last = facts.sources[0].source.last.as_mut().unwrap();
     last.sizes.insert("data".into(), SavedSize::default());

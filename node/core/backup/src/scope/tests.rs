@@ -145,6 +145,8 @@ fn a_series_without_its_folders_keeps_its_scope_until_it_is_widened() {
         ("db B=t a /srv", "t/db a /srv"),
     ] {
         assert_eq!(show(&scope, line), expected);
+        let notes = wanted(&scope, line)[0].notes.concat();
+        assert_eq!(notes.contains("scope=all"), expected.contains('!'), "{notes}");
         scope.sources = vec![backed_up(&wanted(&scope, line)[0])];
     }
     scope.outdated.insert("n".into());
