@@ -1,15 +1,17 @@
 //! The files in which a single host keeps what a swarm keeps in Raft.
 //!
-//! `swarm init` moves their contents into the new swarm. After `swarm join` they are unused until the node leaves.
+//! `swarm init` moves their contents into the new swarm, and its last manager gets them back if its containers have backups.
+//! After `swarm join` they are unused until the node leaves.
 
+use crate::state_file::blocking;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_api_backend::{Error, Result};
-use shoal_api_types::backup::PauseReason;
+use shoal_api_types::backup::{PauseReason, SourceKind};
 use shoal_node_manager::{Stored, difference};
 use shoal_node_os::file;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{BackupSource, BackupTarget, Cluster, Webhook, Write};
+use shoal_raft_objects::{BackupSource, BackupTarget, Cluster, NodeId, Webhook, Write};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -89,6 +91,30 @@ impl HostFiles {
         self.backup_sources.clear();
     }
 
+    /// Call it before the last manager leaves, so that the backups of its plain containers do not end with the swarm.
+    pub(super) async fn take_back(&self, state: &State, node: &NodeId) -> Result<bool> {
+        let subjects = || {
+            let all = state.backup_sources().iter();
+            all.map(|record| &record.source.subject)
+        };
+        if !subjects()
+            .any(|subject| subject.kind == SourceKind::Container && subject.node_id == node.as_str())
+        {
+            return Ok(false);
+        }
+        // The host's backups would supersede the state from which such a swarm can be recovered.
+        let is_recoverable = state.nodes().len() > 1
+            || !state.services().is_empty()
+            || subjects().any(|subject| subject.kind == SourceKind::Service);
+        let pause = |target: &mut BackupTarget| {
+            target.paused = target.paused.or(is_recoverable.then_some(PauseReason::Existing));
+        };
+        self.webhooks.take_back(state, |_| ()).await?;
+        self.backup_sources.take_back(state, |_| ()).await?;
+        self.backup_targets.take_back(state, pause).await?;
+        Ok(true)
+    }
+
     /// Call it once the host has joined a swarm.
     pub(super) fn set_aside(&self) {
         if !self.webhooks.cached.borrow().is_empty() {
@@ -143,6 +169,17 @@ impl<T: HostStored> HostFile<T> {
             .filter(|own| table.named(own.name()).next().is_none());
         let old = table.iter().map(|old| T::clone(old).restored());
         difference(restored, old.chain(new.map(|own| T::clone(own))).collect())
+    }
+
+    /// The swarm's object of the same name wins.
+    async fn take_back(&self, state: &State, change: impl Fn(&mut T)) -> Result<()> {
+        let table = T::table(state);
+        let mut all: Vec<T> = table.iter().map(|row| T::clone(row)).collect();
+        all.iter_mut().for_each(change);
+        let own = self.load()?.into_iter();
+        all.extend(own.filter(|own| table.named(own.name()).next().is_none()));
+        let file = self.clone();
+        Ok(blocking(move || file.save(all)).await?)
     }
 
     fn clear(&self) {

@@ -37,11 +37,7 @@ impl Swarm {
             if !force {
                 return Err(Error::unavailable(warning(&manager)));
             }
-            if !manager.ledger.state().backup_targets().is_empty() {
-                tracing::warn!(
-                    "the swarm's backup targets no longer apply to this host; add one with \"shoal backup target add\""
-                );
-            }
+            self.keep_backups(&membership, &manager).await;
             if tokio::time::timeout(LEAVE_TIMEOUT, leave_raft(&membership, &manager))
                 .await
                 .is_err()
@@ -54,6 +50,24 @@ impl Swarm {
         drop(membership);
         self.remove_files().await;
         Ok(())
+    }
+
+    /// A manager that leaves others behind takes no key or credential with it.
+    async fn keep_backups(&self, membership: &Membership, manager: &Manager) {
+        let (state, node) = (manager.ledger.state(), membership.credentials.identity().node);
+        let is_last = manager.ledger.consensus().members().len() <= 1;
+        if is_last {
+            match self.inner.files.take_back(&state, &node).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => tracing::error!(%error, "could not keep the swarm's backup targets"),
+            }
+        }
+        if !state.backup_targets().is_empty() {
+            tracing::warn!(
+                "the swarm's backup targets no longer apply to this host; add one with \"shoal backup target add\""
+            );
+        }
     }
 }
 

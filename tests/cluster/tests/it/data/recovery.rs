@@ -2,9 +2,11 @@
 
 use super::{DEPLOY, LIMIT, Project, empty_host, join, shoal};
 use crate::across_nodes::{ok, sh, words};
+use crate::problems::await_problem;
 use crate::released::commands::{await_exec, await_output};
+use crate::scheduled_backups::{add_target, single_host};
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, Tool, eventually, run_ok};
+use shoal_tests_harness::{Host, Tool, World, eventually, run_ok};
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -132,4 +134,41 @@ fn postgres_in_a_host_folder_is_recovered_and_opens_beside_yesterdays() {
     // The target is still the default.
     shoal(manager, "backup resume -y", 0, &[]);
     shoal(manager, "backup run shop", 0, &["shop_db.1", "shop_web.1"]);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_hosts_backups_outlive_its_swarm() {
+    let mut world = World::new();
+    let host = single_host(&mut world);
+    add_target(&host, world.dir());
+    shoal(&host, "backup target update --default store", 0, &[]);
+    ok(
+        &host,
+        &format!("run -d --name db --stop-signal KILL -v db:/d {IMAGE} sleep 999"),
+    );
+    sh(&host, "exec db", "echo rows >/d/f");
+    let init = || {
+        ok(&host, &format!("swarm init --advertise-addr {}", host.address));
+        shoal(&host, "backup run db", 0, &[]);
+    };
+    init();
+    ok(&host, "swarm leave --force");
+    shoal(&host, "backup run db", 0, &[]);
+    shoal(&host, "data ls", 0, &[" protected"]);
+    shoal(&host, "status", 0, &[]);
+
+    init();
+    ok(
+        &host,
+        &format!("service create -d --name web --replicas 0 --no-resolve-image {IMAGE}"),
+    );
+    ok(&host, "swarm leave --force");
+    await_problem(&host, "store=backup-paused", true);
+    shoal(&host, "backup resume", 0, &[]);
+    sh(&host, "exec db", "echo newer >/d/f");
+    shoal(&host, "backup run db", 0, &[]);
+    sh(&host, "exec db", "rm /d/f");
+    shoal(&host, "data restore db", 0, &[]);
+    assert_eq!(ok(&host, "exec db cat /d/f"), "newer");
 }
