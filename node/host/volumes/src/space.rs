@@ -11,6 +11,8 @@ use std::path::Path;
 const RESERVE_DIVISOR: u64 = 20;
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 const RESERVE_INODES_MAX: u64 = 1 << 16;
+const SWITCH_INODES: u64 = 16;
+const SWITCH_BYTES: u64 = 128 << 10;
 const CHECK_BYTES: usize = 1 << 20;
 
 /// Whether a request was refused for lack of space, by our checks or by the kernel.
@@ -59,6 +61,17 @@ pub(crate) fn spare_at(path: &Path) -> Result<u64> {
         .f_bavail
         .saturating_mul(disk.f_frsize)
         .saturating_sub(reserve))
+}
+
+/// Checks for the few records that a restore writes while it switches `items` volumes or folders. They may use the reserve.
+pub(crate) fn check_for_switch(place: &Path, items: usize) -> Result<()> {
+    let (disk, items) = (measure(place)?, items as u64);
+    // btrfs reports no inodes.
+    let free = match disk.f_files > 0 && disk.f_ffree < items * SWITCH_INODES {
+        true => 0,
+        false => disk.f_bfree.saturating_mul(disk.f_frsize),
+    };
+    check(items * SWITCH_BYTES, free, "for the records of the restored data")
 }
 
 /// A directory with a quota reports that as its file system's size.

@@ -6,6 +6,7 @@ use super::seconds;
 use super::spot;
 use crate::containers::Container;
 use crate::error::{Error, Result, io};
+use crate::space::check_for_switch;
 use crate::table::{LOCAL, error};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{KeptCopy, Replace};
@@ -59,6 +60,10 @@ impl Restoring {
         }
         if journal.phase != Phase::Switching {
             journal.items.iter().try_for_each(|item| self.check(item))?;
+            // Halfway, a full disk would leave the services stopped. After a discard they have nothing to return to.
+            if journal.items.iter().all(|item| item.replace != Replace::Discard) {
+                check_for_switch(table.driver().root(), journal.items.len())?;
+            }
             let (names, time) = (journal.names(), if self.id < 0 { seconds() } else { self.id });
             // The version with the restore's time is the way back, and must have only what was live.
             let earlier = (1..time)
