@@ -66,11 +66,13 @@ impl Jobs {
                         true => Some(table.open_folder(&name).ok()??.identity()).filter(|found| found.filled),
                         false => table.identity(&name).ok(),
                     };
-                    Some((name, found?))
+                    Some((found?, table.count_of(&name), name))
                 };
-                report.identities =
-                    crate::error::blocking(move || Ok(names.into_iter().filter_map(identify).collect()))
-                        .await?;
+                let all = move || Ok(Vec::from_iter(names.into_iter().filter_map(identify)));
+                for (identity, count, name) in crate::error::blocking(all).await? {
+                    report.counts.extend(count.map(|count| (name.clone(), count)));
+                    report.identities.insert(name, identity);
+                }
             }
             Operation::Restore {
                 snapshot,

@@ -4,7 +4,7 @@ use crate::backup::Run;
 use crate::progress::Progress;
 use crate::turns::{Turn, Work};
 use crate::{Scheduler, now};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use shoal_api_types::backup::Source;
 use shoal_node_core_backup::{runs, statuses};
 use shoal_raft_objects::BackupTarget;
@@ -55,7 +55,11 @@ impl Scheduler {
     async fn keep_discovering(&self) {
         let mut last_error = None;
         loop {
-            let error = self.discover().await.err();
+            let error = self
+                .discover()
+                .and_then(|_| self.continue_survivors())
+                .await
+                .err();
             if let Some(error) = error.as_ref().filter(|_| error != last_error) {
                 tracing::warn!(%error, "could not update the list of backups");
             }

@@ -8,7 +8,9 @@ use crate::turns::Work;
 use crate::{Scheduler, now};
 use futures_util::future::join_all;
 use shoal_api_backend::{Error, Result};
-use shoal_api_types::backup::{FailureKind, Job, JobReport, Operation, Repository, Source, SourceKind};
+use shoal_api_types::backup::{
+    FailureKind, Job, JobReport, Operation, PauseReason, Repository, Source, SourceKind, Subject,
+};
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same};
 use shoal_node_core_backup::{history, retention, runs};
@@ -96,16 +98,57 @@ impl Scheduler {
             let Some(saved) = saved.filter(|_| source.target == target.name && source.awaits_restore) else {
                 continue;
             };
-            let names = records::contents(&saved.subject).cloned().collect();
-            let found = self.query(&source, Operation::Identify { names }).await;
-            // The catalog can be older than the last snapshot.
-            if found.is_some_and(|found| records::is_continued(saved, &source.subject, &found))
-                && let Ok((all, _)) = self.list(target, &source).await
-            {
-                let latest = retention::choose(&source, target, &all, "").ok();
-                let record = |stored: &mut Source| records::restored(stored, &JobReport::default(), latest);
-                self.update(&source, is_same, record).await?;
-            }
+            let is_continued = |found: &JobReport| records::is_continued(saved, &source.subject, found);
+            self.continue_if(target, &source, &saved.subject, is_continued)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Finds the recovered sources whose node has joined with their data. A restore would replace it with older data.
+    pub(crate) async fn continue_survivors(&self) -> Result<()> {
+        let targets = self.swarm.known::<BackupTarget>().unwrap_or_default();
+        for target in targets
+            .iter()
+            .filter(|target| target.paused == Some(PauseReason::Restored))
+        {
+            let (mut all, nodes) = (self.stored_sources().await?, self.nodes());
+            all.retain(|source| {
+                let is_up = nodes
+                    .iter()
+                    .any(|node| node.id == source.subject.node_id && !node.down);
+                source.target == target.name && source.awaits_restore && source.active && is_up
+            });
+            let check = |source: Source| async move {
+                let has_survived = |found: &JobReport| records::has_survived(&source, found);
+                self.continue_if(target, &source, &source.subject, has_survived)
+                    .await
+            };
+            join_all(all.into_iter().map(check))
+                .await
+                .into_iter()
+                .collect::<Result<()>>()?;
+        }
+        Ok(())
+    }
+
+    /// Ends the wait for a restore if `is_own` accepts what the source's node has of the data of `saved`.
+    async fn continue_if(
+        &self,
+        target: &BackupTarget,
+        source: &Source,
+        saved: &Subject,
+        is_own: impl Fn(&JobReport) -> bool,
+    ) -> Result<()> {
+        let names = records::contents(saved).cloned().collect();
+        let found = self.query(source, Operation::Identify { names }).await;
+        // The catalog can be older than the last snapshot.
+        if found.is_some_and(|found| is_own(&found))
+            && let Ok((all, _)) = self.list(target, source).await
+        {
+            let latest = retention::choose(source, target, &all, "").ok();
+            let record = |stored: &mut Source| records::restored(stored, &JobReport::default(), latest);
+            self.update(source, is_same, record).await?;
         }
         Ok(())
     }

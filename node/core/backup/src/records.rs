@@ -201,6 +201,20 @@ pub fn is_continued(saved: &Source, present: &Subject, found: &JobReport) -> boo
         && contents(old).all(|name| !is_known(name) || saved.identities.get(name) == found.get(name))
 }
 
+/// Whether a recovered source's node has reported the very data of its last backup, which is then at least as new.
+pub fn has_survived(source: &Source, found: &JobReport) -> bool {
+    let (present, required) = (identities(found), source.required_counts());
+    let is_behind = |name: &String| {
+        let counts = found.counts.get(name).zip(required.get(name));
+        counts.is_some_and(|(own, newest)| own.is_behind(newest))
+    };
+    let mut saved = contents(&source.subject)
+        .filter(|name| source.identities.contains_key(*name))
+        .peekable();
+    saved.peek().is_some()
+        && saved.all(|name| source.identities.get(name) == present.get(name) && !is_behind(name))
+}
+
 /// The names of the volumes and host paths.
 pub fn contents(subject: &Subject) -> impl Iterator<Item = &String> {
     subject.volumes.iter().chain(&subject.folders)

@@ -64,14 +64,19 @@ impl VolumeTable {
         Ok(BackupCount { created_at, count })
     }
 
-    /// The first volume or host folder that is from before its newest backup. Blocks.
-    pub fn find_reverted(&self, required: &BackupCounts) -> Option<String> {
-        let count = |name: &str| match name.starts_with('/') {
+    /// The count of a volume or host folder, if it has one. Blocks.
+    pub fn count_of(&self, name: &str) -> Option<BackupCount> {
+        match name.starts_with('/') {
             true => folder_count(name),
             false => self.backup_count(name).ok(),
-        };
+        }
+    }
+
+    /// The first volume or host folder that is from before its newest backup. Blocks.
+    pub fn find_reverted(&self, required: &BackupCounts) -> Option<String> {
         let mut all = required.iter();
-        let (name, _) = all.find(|(name, newest)| count(name).is_some_and(|own| own.is_behind(newest)))?;
+        let (name, _) =
+            all.find(|(name, newest)| self.count_of(name).is_some_and(|own| own.is_behind(newest)))?;
         Some(name.clone())
     }
 

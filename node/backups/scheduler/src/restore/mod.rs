@@ -135,6 +135,11 @@ impl Scheduler {
     fn start(&self, mut order: Order) -> Messages {
         let this = self.clone();
         Progress::spawn(move |progress| async move {
+            if order.is_all() {
+                // A node may have joined a moment ago.
+                disks::unless_full(Box::pin(this.continue_survivors()).await)?;
+                order.meaning = this.meaning_of(&order.request).await?;
+            }
             if order.request.dry_run {
                 Box::pin(this.preview_restore(&order, &progress)).await?;
                 return Ok("Nothing was changed".to_owned());

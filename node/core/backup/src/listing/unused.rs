@@ -9,12 +9,20 @@ use shoal_node_core_cluster::data;
 use shoal_node_core_cluster::volumes::records;
 use shoal_raft_objects::{CopyState, VolumeStorage};
 use shoal_raft_store::State;
+use std::sync::Arc;
 
 /// Describes the copies of `items` that other nodes still have under the same names.
 pub(super) fn outdated(state: &State, items: &[String]) -> Vec<String> {
     let copies = items.iter().flat_map(|name| records::named(state, name));
+    // A host that joins again has a new id, and the outdated record has its old one.
+    let has_returned = |copy: &shoal_raft_objects::Volume| {
+        let is_former = |old: &Arc<shoal_raft_objects::Volume>| {
+            old.state == CopyState::Outdated && state.node(&old.node).is_none()
+        };
+        copy.state == CopyState::Found && !copy.empty && records::named(state, &copy.name).any(is_former)
+    };
     copies
-        .filter(|copy| copy.state == CopyState::Outdated || data::left(state, copy).is_some())
+        .filter(|copy| copy.state == CopyState::Outdated || has_returned(copy) || data::left(state, copy).is_some())
         .filter_map(|copy| {
             let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
             Some(format!(

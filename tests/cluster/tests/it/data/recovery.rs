@@ -172,3 +172,37 @@ fn a_hosts_backups_outlive_its_swarm() {
     shoal(&host, "data restore db", 0, &[]);
     assert_eq!(ok(&host, "exec db cat /d/f"), "newer");
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_recovery_leaves_the_newer_data_of_a_surviving_worker_alone() {
+    let mut c = Cluster::form_with_tool(1, 1, Tool::Restic);
+    let target = format!("{} --key-file key", c.world.dir().join("target").display());
+    let old = &c.hosts[0];
+    shoal(old, &format!("backup target add --default safe {target}"), 0, &[]);
+    ok(
+        old,
+        &format!(
+            "service create --no-resolve-image --stop-signal KILL --name db --constraint node.role==worker \
+             --mount src=data,dst=/data {IMAGE} sleep 9999"
+        ),
+    );
+    sh(old, "exec db.1", "echo saved >/data/file");
+    shoal(old, "backup run", 0, &[]);
+    sh(old, "exec db.1", "echo newer >/data/file");
+    c.hosts[0].crash();
+
+    let manager = &empty_host(&mut c.world, "new");
+    shoal(manager, &format!("backup recover {target}"), 0, &["db.1"]);
+    ok(&c.hosts[1], "swarm leave");
+    join(&c.hosts[1], manager, "worker");
+    await_exec(manager, "db.1", "cat /data/file", "newer");
+    eventually("no restore is advised", LIMIT, || {
+        let status = shoal(manager, "status", 1, &["shoal backup resume"]);
+        (!status.contains("data restore")).then_some(())
+    });
+    shoal(manager, "backup restore --all", 0, &[]);
+    await_exec(manager, "db.1", "cat /data/file", "newer");
+    shoal(manager, "backup resume -y", 0, &[]);
+    shoal(manager, "backup run db", 0, &[]);
+}
