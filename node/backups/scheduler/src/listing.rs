@@ -73,7 +73,7 @@ impl Scheduler {
     }
 
     /// Also returns the nodes that did not respond.
-    async fn data_facts(&self) -> Result<(Facts, Vec<ClusterNode>)> {
+    pub(crate) async fn data_facts(&self) -> Result<(Facts, Vec<ClusterNode>)> {
         let mut facts = Facts {
             sources: self.sources().await?,
             ..Facts::default()

@@ -8,9 +8,27 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_types::backup::{RunBackups, Source, SourceKind};
 use shoal_node_core_backup::records::is_same;
 use shoal_node_core_backup::wanted::Wanted;
-use shoal_node_core_backup::{approval, runs};
+use shoal_node_core_backup::{approval, listing, records, runs};
 
 impl Scheduler {
+    /// Replaces the name of a container without a source by those of the sources that save its data.
+    async fn resolve_visitors(&self, names: Vec<String>, sources: &[Source]) -> Result<Vec<String>> {
+        let is_known = |name: &String| !records::select(sources, name).is_empty();
+        if names.iter().all(is_known) {
+            return Ok(names);
+        }
+        let (facts, _) = self.data_facts().await?;
+        let resolve = |name: String| match listing::savers(&facts, &name) {
+            savers if savers.is_empty() || is_known(&name) => vec![name],
+            savers => Vec::from_iter(
+                savers
+                    .iter()
+                    .map(|source| format!("{}/{}", source.target, source.name)),
+            ),
+        };
+        Ok(names.into_iter().flat_map(resolve).collect())
+    }
+
     pub(crate) async fn run_now(&self, RunBackups { names, reset }: RunBackups) -> Result<Messages> {
         if reset && names.is_empty() {
             return Err(Error::invalid("--reset needs the name of a service or container"));
@@ -23,7 +41,9 @@ impl Scheduler {
             .iter()
             .filter(|wanted| all.iter().all(|source| source.target != wanted.target));
         let unknown: Vec<_> = unknown.map(Wanted::source).collect();
-        let selected = select([&all[..], &unknown].concat(), &names)?;
+        let candidates = [&all[..], &unknown].concat();
+        let names = self.resolve_visitors(names, &candidates).await?;
+        let selected = select(candidates, &names)?;
         let mut waiting: Vec<_> = names
             .iter()
             .flat_map(|name| approval::waiting(&all, name))

@@ -2,7 +2,7 @@
 
 use crate::sets::Mount;
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{RestoreData, StoredSnapshot};
+use shoal_api_types::backup::{RestoreData, Source, SourceKind, StoredSnapshot};
 use std::path::{Component, Path};
 
 /// Refuses options that exclude each other.
@@ -137,6 +137,20 @@ pub fn name_beside(request: &RestoreData, stack: &str, item: &str, is_alone: boo
         "{new}_{}",
         own.replace(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c), "-")
     )
+}
+
+/// Whether `other` has the backups of the same container from a time when it had another name.
+pub fn is_other_name(source: &Source, other: &Source) -> bool {
+    let (x, y) = (&source.subject, &other.subject);
+    source.name != other.name
+        && source.target == other.target
+        && x.kind == SourceKind::Container
+        && !(x.dump || y.dump || other.awaits_approval())
+        && (&x.stack, &x.volumes, &x.folders) == (&y.stack, &y.volumes, &y.folders)
+        // A later volume of the same name has other data.
+        && !source.identities.is_empty()
+        && source.identities == other.identities
+        && crate::records::share_data(source, other)
 }
 
 #[cfg(test)]

@@ -57,10 +57,30 @@ impl Scheduler {
         } else {
             &needed
         };
+        // `shoal data ls` lists the snapshots under all names that a container has had. TARGET/NAME means one series.
+        let mut renamed = self.stored_sources().await?;
+        renamed.retain(|other| {
+            let time = |source: &Source| source.last.as_ref().map(|last| last.time);
+            let continues = |source: &Source| {
+                restoring::is_other_name(source, other)
+                    && (version.is_some() || request.at.is_some() || time(other) > time(source))
+            };
+            order.is_managed
+                && !request.name.contains('/')
+                && searched.iter().any(continues)
+                && !searched.iter().any(|source| records::is_same(source, other))
+        });
         let (mut all, mut errors) = (Vec::new(), Vec::new());
-        for source in searched {
+        for source in searched.iter().chain(&renamed) {
             match self.series(source).await {
                 Ok(series) => all.push(series),
+                Err(error) if renamed.contains(source) => progress.report(
+                    &source.name,
+                    format!(
+                        "WARNING: could not read the snapshots under this name: {}",
+                        error.message
+                    ),
+                ),
                 Err(error) => errors.push((source, error)),
             }
         }

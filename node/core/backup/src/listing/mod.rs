@@ -88,6 +88,14 @@ pub fn entries(facts: &Facts, name: &str) -> Vec<Entry> {
     all
 }
 
+/// The active sources that save a container's data. It has none of its own if another container has the same volumes.
+pub fn savers(facts: &Facts, container: &str) -> Vec<Source> {
+    let sets = facts.containers.iter();
+    let own = sets.filter(|set| set.members.iter().any(|member| member == container));
+    own.flat_map(|set| Entry::new(facts, set, false).sources)
+        .collect()
+}
+
 impl From<DataStatus> for Entry {
     fn from(status: DataStatus) -> Self {
         Self {

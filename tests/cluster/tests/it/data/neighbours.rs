@@ -280,3 +280,38 @@ fn a_removed_stack_leaves_its_successors_data_alone() {
     shoal(host, &command, 0, &[]);
     assert_eq!(ok(host, "exec new_web.1 cat /d/f"), "early");
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_containers_data_is_found_under_each_of_its_names() {
+    let mut world = World::new();
+    let host = single_host(&mut world);
+    add_target(&host, world.dir());
+    shoal(&host, "backup target update --default store", 0, &[]);
+    ok(
+        &host,
+        &format!("run -d --name app --stop-signal KILL -v app:/d {IMAGE} sleep 999"),
+    );
+    let back_up = |name: &str, text: &str| {
+        sh(&host, &format!("exec {name}"), &format!("echo {text} >/d/f"));
+        shoal(&host, &format!("backup run {name}"), 0, &[]);
+    };
+    let restored = |name: &str| {
+        sh(&host, &format!("exec {name}"), "echo damaged >/d/f");
+        shoal(&host, "data restore app", 0, &[]);
+        ok(&host, &format!("exec {name} cat /d/f"))
+    };
+    back_up("app", "older");
+    ok(&host, "rename app app2");
+    back_up("app2", "newer");
+    assert_eq!(restored("app2"), "newer");
+    ok(&host, "rename app2 app");
+    assert_eq!(restored("app"), "newer");
+
+    ok(
+        &host,
+        &format!("run -d --name visitor --stop-signal KILL --volumes-from app {IMAGE} sleep 999"),
+    );
+    back_up("visitor", "shared");
+    assert_eq!(restored("app"), "shared");
+}
