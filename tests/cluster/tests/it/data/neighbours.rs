@@ -1,12 +1,12 @@
 //! What a restore finds around its data: other applications, journals, sidecars and later services.
 
 use super::mishaps::script;
-use super::{DEPLOY, Project, shoal};
+use super::{DEPLOY, LIMIT, Project, shoal};
 use crate::across_nodes::{ok, sh};
 use crate::compose::check_output;
-use crate::scheduled_backups::{add_target, single_host, snapshots};
+use crate::scheduled_backups::{add_target, await_source, single_host, snapshots};
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, Tool, World, run};
+use shoal_tests_harness::{Host, Tool, World, eventually, run};
 use std::io::Read;
 use std::process::Stdio;
 
@@ -314,4 +314,42 @@ fn a_containers_data_is_found_under_each_of_its_names() {
     );
     back_up("visitor", "shared");
     assert_eq!(restored("app"), "shared");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_removed_stack_is_restored_without_the_project_that_it_was() {
+    const FILE: &str = r#"
+services:
+  db: {image: IMAGE, command: sleep 999, stop_signal: SIGKILL, volumes: ["data:/d"], deploy: {update_config: {monitor: 100ms}}}
+volumes: {data: }
+"#;
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    add_target(host, c.world.dir());
+    shoal(host, "backup target update --default store", 0, &[]);
+    let project = Project::new(host, "app", FILE);
+    project.docker("compose up -d");
+    sh(host, "exec app-db-1", "echo project >/d/f");
+    shoal(host, "backup run", 0, &[]);
+    project.docker("compose down");
+    project.expect(DEPLOY, 0, &[]);
+    sh(host, "exec app_db.1", "echo stack >/d/f");
+    shoal(host, "backup run", 0, &[]);
+    let version = snapshots(host, "app_db").remove(0);
+    for options in [String::new(), format!(" --version {version:.8}")] {
+        shoal(host, "stack rm app", 0, &[]);
+        eventually("the container is gone", LIMIT, || {
+            ok(host, "ps -aq").is_empty().then_some(())
+        });
+        ok(host, "volume rm app_data");
+        await_source(host, "app_db.1", |source| !source.active);
+        shoal(
+            host,
+            &format!("data restore app{options}"),
+            0,
+            &["skipped, because it is inactive"],
+        );
+        assert_eq!(ok(host, "exec app_db.1 cat /d/f"), "stack");
+    }
 }
