@@ -45,18 +45,20 @@ pub(super) async fn reconnect(
     Ok(true)
 }
 
-/// Fails until the node uses one of the addresses.
+/// Fails until the node uses its own new address, and that of another manager.
 async fn announce(host: &Host, moved: &BTreeMap<String, SocketAddrV4>) -> Result<()> {
     host.post("/shoal/swarm/managers", moved).await?;
     let swarm = host.get::<Info>("/info").await?.swarm;
-    let is_current = match moved.get(&swarm.node_id) {
-        Some(own) => swarm.node_addr == own.ip().to_string(),
-        None => swarm.remote_managers.iter().any(|known| {
-            moved
-                .get(&known.node_id)
-                .is_some_and(|new| new.to_string() == known.addr)
-        }),
-    };
+    let has_own = moved
+        .get(&swarm.node_id)
+        .is_none_or(|own| swarm.node_addr == own.ip().to_string());
+    // With only its own, it could not report that address to the leader.
+    let others = || moved.iter().filter(|(id, _)| **id != swarm.node_id);
+    let knows_another = others().any(|(id, new)| {
+        let mut known = swarm.remote_managers.iter();
+        known.any(|known| known.node_id == *id && known.addr == new.to_string())
+    });
+    let is_current = has_own && (knows_another || others().next().is_none());
     ensure!(
         is_current,
         "it still uses the old ones; check that the provider's firewall admits the new ones"
