@@ -16,6 +16,7 @@ pub(crate) struct Watchdog {
     /// The bytes and CPU ticks at `since`.
     work: (u64, u64),
     since: Instant,
+    checked: Instant,
 }
 
 impl Watchdog {
@@ -28,6 +29,7 @@ impl Watchdog {
             memory_kib_max,
             work: (0, 0),
             since: Instant::now(),
+            checked: Instant::now(),
         }
     }
 
@@ -41,6 +43,11 @@ impl Watchdog {
             return Some(JobError::new(FailureKind::Other, message));
         }
         let (bytes, ticks) = self.work()?;
+        let checked = std::mem::replace(&mut self.checked, Instant::now());
+        // With its low priority, restic gets little CPU time on a busy host. That is not the target's fault.
+        if self.is_runnable() {
+            self.since += self.checked - checked.max(self.since);
+        }
         if waits_for_us || bytes >= self.work.0 + PROGRESS_BYTES || ticks >= self.work.1 + PROGRESS_TICKS {
             (self.work, self.since) = ((bytes, ticks), Instant::now());
         }
@@ -59,6 +66,15 @@ impl Watchdog {
         Some((field(&io, "rchar:")? + field(&io, "wchar:")?, user_ticks))
     }
 
+    fn is_runnable(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.pid));
+        threads.into_iter().flatten().flatten().any(|thread| {
+            let stat = std::fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            stat.rsplit_once(") ")
+                .is_some_and(|(_, rest)| rest.starts_with('R'))
+        })
+    }
+
     fn read(&self, file: &str) -> String {
         std::fs::read_to_string(format!("/proc/{}/{file}", self.pid)).unwrap_or_default()
     }
@@ -66,4 +82,27 @@ impl Watchdog {
 
 fn field(text: &str, name: &str) -> Option<u64> {
     text.split_once(name)?.1.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::process::Command;
+
+    #[test]
+    fn only_a_process_that_needs_no_cpu_has_stalled() {
+        for (script, has_stalled) in [("while :; do :; done", false), ("exec sleep 60", true)] {
+            let mut child = Command::new("sh").args(["-c", script]).spawn().unwrap();
+            let mut watchdog = Watchdog::new(child.id(), Duration::from_millis(500));
+            // The loop uses less CPU time than counts as progress.
+            let checks = if has_stalled { 300 } else { 15 };
+            let found = (0..checks).find_map(|_| {
+                std::thread::sleep(Duration::from_millis(100));
+                watchdog.check(false)
+            });
+            child.kill().unwrap();
+            child.wait().unwrap();
+            assert_eq!(found.is_some(), has_stalled, "{script}");
+        }
+    }
 }
