@@ -50,6 +50,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-backup",
             "node-core-cluster",
             "node-membership",
+            "node-os",
         ],
     ),
     (
