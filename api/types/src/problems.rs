@@ -129,6 +129,9 @@ pub struct ProxyFindings {
     pub unserved: BTreeSet<String>,
 }
 
+/// The code of the problem that `swarm join` and `swarm leave` print.
+pub const BACKUP_ENDED_CODE: &str = "backup-ended";
+
 /// One node's part of the list.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -62,6 +62,11 @@ pub enum Operation {
     Identify {
         names: Vec<String>,
     },
+    /// Tells the node `node_id` which volumes and host paths of its plain containers have backups. Ignores the repository.
+    Protected {
+        node_id: String,
+        names: Vec<String>,
+    },
     /// Replaces the snapshot's volumes once all are on disk. `force` allows volumes that have files.
     Restore {
         snapshot: String,

@@ -21,6 +21,7 @@ use anyhow::{Result, bail};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
 use shoal_api_client::query;
+use shoal_api_types::problems::{BACKUP_ENDED_CODE, NodeReport};
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -95,6 +96,7 @@ pub fn leaves() -> Vec<Leaf> {
                     let force = flag(m, "force");
                     s.client.post(&query("/swarm/leave", &[("force", force)])).await?;
                     println!("Node left the swarm.");
+                    warn_of_ended_backups(s).await;
                     Ok(0)
                 })
             },
@@ -158,5 +160,18 @@ async fn join(s: &Session, m: &ArgMatches) -> Result<u8> {
         "This node joined a swarm as a {}.",
         if manager { "manager" } else { "worker" }
     );
+    warn_of_ended_backups(s).await;
     Ok(0)
+}
+
+/// Docker's daemon has no such report.
+async fn warn_of_ended_backups(s: &Session) {
+    let report: NodeReport = s.client.get("/shoal/problems/node").await.unwrap_or_default();
+    for found in report
+        .problems
+        .iter()
+        .filter(|found| found.code == BACKUP_ENDED_CODE)
+    {
+        eprintln!("WARNING: {}: {}\n  {}", found.name, found.reason, found.hint);
+    }
 }

@@ -1,6 +1,7 @@
 //! Runs a job on this node.
 
 use crate::error::Result;
+use crate::protected::ProtectedFile;
 use shoal_api_types::backup::{FailureKind, Job, JobError, JobReport, Operation, Repository, StoredSnapshot};
 use shoal_node_drivers_restic::{Restic, Session};
 use shoal_node_engine::Engine;
@@ -15,6 +16,7 @@ pub struct Jobs {
     pub(crate) points: Points,
     pub(crate) swarm: Swarm,
     pub(crate) restic: Restic,
+    pub(crate) protected: ProtectedFile,
 }
 
 impl Jobs {
@@ -34,6 +36,7 @@ impl Jobs {
             points,
             swarm,
             restic,
+            protected: ProtectedFile::open(data_root),
         }
     }
 
@@ -74,6 +77,7 @@ impl Jobs {
                     report.identities.insert(name, identity);
                 }
             }
+            Operation::Protected { node_id, names } => self.protected.update(node_id, names).await?,
             Operation::Restore {
                 snapshot,
                 force,

@@ -64,6 +64,7 @@ impl Scheduler {
             Ok(())
         };
         self.swarm.change(&reconcile).await?;
+        Box::pin(self.announce_protected(&nodes.silent)).await?;
         Ok(found)
     }
 

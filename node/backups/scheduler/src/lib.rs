@@ -18,6 +18,7 @@ mod maintain;
 mod manual;
 mod node_checks;
 mod progress;
+mod protected;
 mod recover;
 mod repair;
 mod restore;
@@ -31,6 +32,7 @@ mod turns;
 use shoal_api_types::Timestamp;
 use shoal_node_backups_jobs::Jobs;
 use shoal_node_membership::Swarm;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -46,6 +48,8 @@ pub struct Scheduler {
     cataloging: Arc<Mutex<()>>,
     /// Read-locked by each `shoal backup run`, so that its records are not taken for those of a former leader.
     requests: Arc<RwLock<()>>,
+    /// By node id, the protected data that this leader has told it of.
+    announced: Arc<Mutex<BTreeMap<String, Vec<String>>>>,
     checks: Arc<Mutex<node_checks::Checks>>,
     copied: Arc<Mutex<Option<machine::Copied>>>,
 }
@@ -59,6 +63,7 @@ impl Scheduler {
             restores: restore::Restores::default(),
             cataloging: Arc::default(),
             requests: Arc::default(),
+            announced: Arc::default(),
             checks: Arc::default(),
             copied: Arc::new(Mutex::new(machine::Copied::detect(data_root))),
         }

@@ -29,6 +29,8 @@ impl Scheduler {
             if let Err(error) = self.pause_if_copied().await {
                 tracing::warn!(%error, "could not pause the backup targets yet");
             } else if self.has_work() {
+                // Another leader may have told the nodes otherwise.
+                self.announced.lock().await.clear();
                 tokio::select! {
                     () = self.keep_discovering() => {}
                     () = self.keep_checking_nodes() => {}

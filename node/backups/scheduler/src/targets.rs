@@ -193,7 +193,8 @@ impl Scheduler {
         };
         self.swarm.change(&remove).await?;
         let _ = timeout(CANCEL_TIMEOUT, self.turns.writes_ended(&[name.to_owned()])).await;
-        self.remove_sources(name).await
+        self.remove_sources(name).await?;
+        Box::pin(self.announce_protected(&Default::default())).await
     }
 
     async fn remove_sources(&self, target: &str) -> Result<()> {

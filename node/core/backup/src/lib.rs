@@ -9,6 +9,7 @@ pub mod coverage;
 pub mod history;
 pub mod listing;
 pub mod machine;
+pub mod protected;
 pub mod records;
 pub mod restoring;
 pub mod retention;

@@ -56,6 +56,11 @@ pub const SHARED_DATA: Code = Code("shared-data", "Shared data", Warning);
 
 pub const BACKUP_FAILED: Code = Code("backup-failed", "Backup failed", Error);
 pub const BACKUP_UNAPPROVED: Code = Code("backup-unapproved", "Backup not approved", Error);
+pub const BACKUP_ENDED: Code = Code(
+    shoal_api_types::problems::BACKUP_ENDED_CODE,
+    "Backups ended",
+    Error,
+);
 pub const BACKUP_OVERDUE: Code = Code("backup-overdue", "Backup overdue", Error);
 pub const BACKUP_DAMAGED: Code = Code("backup-damaged", "Backup damaged", Error);
 pub const BACKUP_TARGET_UNKNOWN: Code = Code("backup-target-unknown", "No backup target", Error);

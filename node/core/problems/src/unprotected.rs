@@ -1,7 +1,7 @@
 //! Advice on data that has no backup: one entry for each stack. What a label's backup omits is the problem `backup-partial`.
 
 use crate::backups::Backups;
-use crate::codes::DATA_UNPROTECTED;
+use crate::codes::{BACKUP_ENDED, DATA_UNPROTECTED};
 use shoal_api_types::backup::{SourceKind, Subject};
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
 use shoal_node_core_backup::scope::OMITS_FOLDERS;
@@ -10,6 +10,7 @@ use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
 const NAMES_MAX: usize = 5;
+const ADD_TARGET: &str = "shoal backup target add --default --key-file FILE NAME URL";
 const DISPOSABLE: &str = "if the data is not needed, set the label shoal.data=disposable";
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -89,9 +90,21 @@ pub(crate) fn advice(backups: &Backups, state: Option<&State>, mut all: Vec<Subj
     found.into_iter().map(advise).collect()
 }
 
+/// Unlike data that never had a backup, this is a problem: nobody has asked for it.
+pub fn ended_backup(node_id: &str, data: &Subject) -> Problem {
+    Problem {
+        id: format!("data/{node_id}/{}/ended", data.owner),
+        kind: ProblemKind::Container,
+        name: data.owner.clone(),
+        stack: data.stack.clone(),
+        hint: format!("unless there is a default target: {ADD_TARGET}; {DISPOSABLE}"),
+        ..BACKUP_ENDED.because("its backups ended when its host joined or left a swarm")
+    }
+}
+
 fn remedy(backups: &Backups) -> String {
     match backups.targets.first() {
-        None => "shoal backup target add --default --key-file FILE NAME URL".into(),
+        None => ADD_TARGET.into(),
         Some(_) if backups.targets.iter().any(|target| target.default) => "shoal data ls".into(),
         Some(target) => format!("shoal backup target update --default {}", target.name),
     }

@@ -9,7 +9,7 @@ use shoal_api_types::labels::BACKUP;
 use shoal_api_types::problems::{NodeReport, ProblemList};
 use shoal_node_core_access::stack_of;
 use shoal_node_core_problems::containers::Container;
-use shoal_node_core_problems::{Backups, ClusterView, Input, Response, host, list};
+use shoal_node_core_problems::{Backups, ClusterView, Input, Response, ended_backup, host, list};
 use shoal_node_engine::Owner;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -33,6 +33,11 @@ impl ProblemService {
         report
             .problems
             .extend(self.conditions.check().await.iter().map(host::condition));
+        for data in self.backups.ended(&report.data) {
+            report
+                .problems
+                .push(ended_backup(&self.swarm.known_nodes().0.id, data));
+        }
         let findings = self.overlays.lasting_findings();
         report
             .problems

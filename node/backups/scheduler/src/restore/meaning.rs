@@ -294,7 +294,7 @@ impl Scheduler {
     }
 
     /// Whether the node knows [`VersionJob`].
-    pub(super) fn has_versions(&self, node: &str) -> bool {
+    pub(crate) fn has_versions(&self, node: &str) -> bool {
         let state = self.state().ok().flatten().unwrap_or_default();
         state
             .node(&node.into())

@@ -5,6 +5,7 @@ mod disks;
 mod gaps;
 mod history;
 mod listing;
+mod membership;
 mod mishaps;
 mod neighbours;
 mod recovery;
