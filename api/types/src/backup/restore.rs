@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 /// The id of the version that a standby has.
 pub const STANDBY_VERSION: &str = "standby";
+/// The version of a directory that has no files, in which a database starts anew for a dump.
+pub const EMPTY_VERSION: &str = "empty";
 /// Has the kept versions of host folders. It is beside a folder, or inside one that is a mount point.
 pub const KEPT_DIRECTORY: &str = ".shoal-kept";
 /// Begins the error of a restore whose node cannot read or write the data's disk.
@@ -23,7 +25,7 @@ pub struct RestoreData {
     pub path: String,
     /// Chooses the newest snapshots up to this time.
     pub at: Option<Timestamp>,
-    /// A snapshot, a run, [`STANDBY_VERSION`] or [`KeptCopy::version`]. Empty for the newest.
+    /// A snapshot, a run, [`STANDBY_VERSION`], [`EMPTY_VERSION`] or [`KeptCopy::version`]. Empty for the newest.
     pub version: String,
     /// Restores beside the live data: for this stack, as this volume, or into this host folder.
     #[serde(rename = "As")]
@@ -133,6 +135,8 @@ pub enum Origin {
     Kept(i64),
     /// By the id of its record.
     Standby(String),
+    /// A directory without files.
+    Empty,
 }
 
 /// What becomes of files that are in a restore's way.

@@ -23,8 +23,8 @@ them, switches and starts them. It keeps the data that it replaces, and prints t
 goes back. An interruption ends the restore only before the services have stopped. At a terminal,
 it shows the plan and asks first.
 
---as and -o leave the live data and the services alone. A dump is not loaded for you: fetch it with
--o.
+--as and -o leave the live data and the services alone. A dump is not loaded for you: the command
+prints the steps, in which --version empty replaces the directory PATH with an empty one.
 
 Examples:
   shoal data restore shop                              # the whole stack

@@ -6,6 +6,7 @@
 pub mod approval;
 pub mod containers;
 pub mod coverage;
+pub mod dumps;
 pub mod history;
 pub mod listing;
 pub mod machine;

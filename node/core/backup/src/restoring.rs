@@ -2,7 +2,7 @@
 
 use crate::sets::Mount;
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{RestoreData, Source, SourceKind, StoredSnapshot};
+use shoal_api_types::backup::{EMPTY_VERSION, RestoreData, Source, SourceKind, StoredSnapshot};
 use std::path::{Component, Path};
 
 /// Refuses options that exclude each other.
@@ -24,6 +24,9 @@ pub fn check(request: &RestoreData) -> Result<(), &'static str> {
         }
         _ if request.cancel && *request != bare => "--cancel takes only a name",
         _ if request.at.is_some() && !request.version.is_empty() => "give either --at or --version",
+        _ if request.version == EMPTY_VERSION && request.path.is_empty() => {
+            "--version empty needs the directory to empty: add its path in the container"
+        }
         _ if !is_plain(&request.path) || !is_plain(&request.as_name) => "a path must not contain ..",
         _ if !request.path.is_empty() && (!request.as_name.is_empty() || !request.node.is_empty()) => {
             "a single path is restored into the live data, without --as and --node: fetch it with -o instead"

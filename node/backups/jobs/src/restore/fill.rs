@@ -28,7 +28,7 @@ impl Jobs {
         fill: Fill,
         has_stopped: bool,
     ) -> Result<bool> {
-        let table = self.table().clone();
+        let (table, mut is_deferred) = (self.table().clone(), false);
         match fill.origin.clone() {
             Origin::Snapshot(id) => {
                 let session = self.session(repository).await?;
@@ -65,8 +65,25 @@ impl Jobs {
                 })
                 .await?
             }
+            Origin::Empty => {
+                is_deferred = on_disk(restoring, move |restoring| {
+                    let empty = Wanted {
+                        entry: (!fill.path.is_empty()).then(|| base_name(&fill.path).to_owned()),
+                        ..Wanted::default()
+                    };
+                    let all = fill.names.values().map(|name| wanted(&fill, name, empty.clone()));
+                    let copies = restoring.add(all.collect(), fill.stops)?;
+                    if !has_stopped && copies.iter().any(|copy| copy.is_deferred) {
+                        return Ok(true);
+                    }
+                    patiently(|| restoring.prepare(&copies))?;
+                    copies.iter().try_for_each(|copy| restoring.fill_empty(copy))?;
+                    Ok(false)
+                })
+                .await?
+            }
         }
-        self.stoppable_users(restoring).await.map(|_| false)
+        self.stoppable_users(restoring).await.map(|_| is_deferred)
     }
 
     async fn download(

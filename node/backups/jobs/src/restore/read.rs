@@ -49,6 +49,15 @@ impl Jobs {
                     .map_err(refusal)?
                     .map_err(refusal),
             ),
+            Operation::Read {
+                origin: Origin::Empty,
+                ..
+            } => {
+                return Err(JobError::new(
+                    FailureKind::Config,
+                    "the empty version has no files: omit -o",
+                ));
+            }
             _ => {
                 return Err(JobError::new(
                     FailureKind::Config,

@@ -1,6 +1,6 @@
 //! Brings the rest of an application in line with its restored data, or says what remains to do.
 
-use super::choice::Choice;
+use super::choice::{Backup, Choice};
 use super::meaning::{has, items};
 use super::switch::POLL_INTERVAL;
 use super::{Order, Outcome};
@@ -12,6 +12,7 @@ use shoal_api_types::backup::{RestorePlan, RestoreStep, SourceKind};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{ServiceOptions, is_disposable};
 use shoal_api_types::swarm::PromoteRequest;
+use shoal_node_core_backup::dumps;
 use shoal_node_core_cluster::volumes::restore::{Restore, lost};
 use shoal_node_core_cluster::volumes::restore_hold;
 use shoal_raft_objects::Service;
@@ -61,32 +62,6 @@ pub(super) fn to_stop(
     all
 }
 
-/// Only the user knows the database's client, its credentials, and what must be dropped first.
-pub(super) fn how_to_load(state: &State, dump: &Choice) -> String {
-    let (name, subject) = (&dump.name, &dump.subject);
-    let id = dump.backup.as_ref().map_or("", |backup| &backup.snapshot.id);
-    let container = if subject.kind == SourceKind::Service {
-        name
-    } else {
-        &subject.owner
-    };
-    let mut text = format!(
-        "{name} is not restored: its backup is a dump, which only the database's own client can load. Load it into an empty \
-         database:\n  shoal data restore {name} --version {id:.8} -o dump"
-    );
-    for copy in state.volumes().iter() {
-        let is_own = copy.node.as_str() == subject.node_id
-            && copy.members.iter().any(|member| member.service == subject.owner);
-        if is_own && copy.missing {
-            text += &format!(
-                "\n  shoal volume release {}/{}    # it is missing: start without it",
-                subject.node, copy.name
-            );
-        }
-    }
-    text + &format!("\n  shoal exec -i {container} CLIENT <dump    # CLIENT: psql -U postgres, mysql, ...")
-}
-
 /// Names, before anything changes, the present mounts that a version lacks, and its volumes that are no longer mounted.
 pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Progress) {
     let mut seen = BTreeSet::new();
@@ -132,6 +107,28 @@ pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Prog
 }
 
 impl Scheduler {
+    /// The commands that load each dump.
+    pub(super) async fn how_to_load(&self, order: &Order, dumps: &[Choice]) -> Result<Vec<String>> {
+        let mut all = Vec::new();
+        for dump in dumps {
+            let Some(Backup { source, snapshot, .. }) = &dump.backup else {
+                continue;
+            };
+            // The restore may have created the service since the order was read.
+            let sets = self.meaning(&dump.name).await?.sets;
+            let mounts: Vec<_> = sets.into_iter().flat_map(|set| set.mounts).collect();
+            let state = self.state()?.unwrap_or_default();
+            all.push(dumps::how_to_load(
+                &state,
+                &order.request,
+                source,
+                &snapshot.id,
+                &mounts,
+            ));
+        }
+        Ok(all)
+    }
+
     /// Fails if a task will wait for data that the step's version lacks.
     pub(super) fn check_step(
         &self,

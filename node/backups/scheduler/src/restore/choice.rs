@@ -8,7 +8,7 @@ use crate::store::select;
 use shoal_api_backend::{Error, Result, Standbys};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    KeptCopy, Origin, STANDBY_VERSION, Source, SourceKind, StoredSnapshot, Subject,
+    EMPTY_VERSION, KeptCopy, Origin, STANDBY_VERSION, Source, SourceKind, StoredSnapshot, Subject,
 };
 use shoal_api_types::swarm::PromoteRequest;
 use shoal_node_core_backup::restoring;
@@ -88,6 +88,8 @@ impl Scheduler {
                 order,
                 self.kept_version(&request.name, &order.meaning, until).await?,
             )?;
+        } else if request.version == EMPTY_VERSION {
+            choices.chosen = of_empty(order)?;
         } else if request.version == STANDBY_VERSION {
             self.of_standbys(order, may_promote, &mut choices, progress)
                 .await?;
@@ -239,6 +241,28 @@ impl Scheduler {
             }
         }
         Ok(())
+    }
+}
+
+/// [`narrow`] leaves the one directory that the request names.
+fn of_empty(order: &Order) -> Result<Vec<Choice>> {
+    let all = order.meaning.sets.iter().map(|set| Choice {
+        name: set.name.clone(),
+        subject: set.subject.clone(),
+        origin: Origin::Empty,
+        time: crate::now(),
+        items: items(&set.subject).cloned().collect(),
+        path: String::new(),
+        node: set.subject.node_id.clone(),
+        backup: None,
+    });
+    let all: Vec<_> = all.filter(|choice| !choice.items.is_empty()).collect();
+    match all.is_empty() {
+        true => Err(Error::not_found(format!(
+            "{:.128} has no volume or host folder: see `shoal data ls`",
+            order.request.name
+        ))),
+        false => Ok(all),
     }
 }
 

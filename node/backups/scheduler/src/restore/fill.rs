@@ -70,7 +70,7 @@ impl Scheduler {
                 _turn = Some(progress.wait_for(&self.turns, &backup.source, Work::Read).await);
             }
             target = Some(self.target(&backup.source.target).await?);
-        } else if !order.request.path.is_empty() {
+        } else if !order.request.path.is_empty() && choice.origin != Origin::Empty {
             return Err(Error::invalid(
                 "a single path is restored only from a snapshot: fetch it with -o, or copy the version with --as",
             ));
@@ -116,6 +116,7 @@ impl Scheduler {
                 Origin::Snapshot(id) => format!("snapshot {id:.8}"),
                 Origin::Kept(_) => "the kept version".into(),
                 Origin::Standby(_) => "the standby's copy".into(),
+                Origin::Empty => "the empty version".into(),
             };
             let verb = match order.replace {
                 _ if order.request.dry_run => "would restore",

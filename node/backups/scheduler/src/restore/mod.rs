@@ -51,8 +51,8 @@ struct Outcome {
     started: BTreeSet<String>,
     /// Describes what has not started again.
     not_started: Vec<String>,
-    /// How to load each dump.
-    dumps: Vec<String>,
+    /// The user has to load them.
+    dumps: Vec<choice::Choice>,
 }
 
 impl Order {
@@ -268,13 +268,10 @@ impl Scheduler {
             self.promote_all(promotions, &mut outcome, progress).await?;
             unavailable.extend(self.still_lost(order, progress).await?);
         }
-        let state = self.state()?.unwrap_or_default();
-        for dump in &dumps {
-            let steps = application::how_to_load(&state, dump);
-            if !(failed.is_empty() && unavailable.is_empty()) {
-                progress.report(&dump.name, steps.clone());
+        if !(failed.is_empty() && unavailable.is_empty()) {
+            for steps in Box::pin(self.how_to_load(order, &dumps)).await? {
+                progress.report(name, steps);
             }
-            outcome.dumps.push(steps);
         }
         if unavailable.len() == 1 && chosen.is_empty() && !order.is_all() {
             failed.extend(
@@ -297,13 +294,13 @@ impl Scheduler {
                 return Err(Error::not_found(why));
             }
             // The summary has the way back.
-            outcome.dumps.clear();
             outcome.not_started.push(why);
             return Ok(outcome);
         }
         let versions = Vec::from_iter(chosen.iter().chain(&dumps));
         Box::pin(self.recreate_stack(order, &versions, &mut outcome, progress)).await?;
         self.advise(order, &chosen, &outcome, progress)?;
+        outcome.dumps = dumps;
         Ok(outcome)
     }
 
@@ -333,7 +330,8 @@ impl Scheduler {
             }
             self.await_started(name, &mut outcome, progress).await?;
         }
-        outcome.not_started.append(&mut outcome.dumps);
+        let steps = Box::pin(self.how_to_load(order, &outcome.dumps)).await?;
+        outcome.not_started.extend(steps);
         match outcome.not_started.is_empty() {
             true => Ok(summary),
             false => Err(Error::system(format!(

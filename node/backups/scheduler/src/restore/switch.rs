@@ -233,6 +233,17 @@ impl Scheduler {
     }
 
     async fn fill_stopped(&self, plan: &RestorePlan, step: &RestoreStep, progress: &Progress) -> Result<()> {
+        let fill = VersionJob::FillStopped {
+            id: plan.id,
+            fill: step.fill.clone(),
+        };
+        if step.fill.origin == Origin::Empty {
+            return self
+                .version_job(&step.node_id, fill)
+                .await
+                .map(drop)
+                .map_err(api_error);
+        }
         let (source, target) = self.reload(&source_of(step)).await?;
         let _turn = progress.wait_for(&self.turns, &source, Work::Read).await;
         let mut status = "downloading the snapshot";
@@ -252,10 +263,7 @@ impl Scheduler {
         );
         let job = Job {
             repository: repository.map_err(api_error)?,
-            operation: Operation::Versions(VersionJob::FillStopped {
-                id: plan.id,
-                fill: step.fill.clone(),
-            }),
+            operation: Operation::Versions(fill),
         };
         let result = self.jobs.run_on(&step.node_id, job).await;
         if result.is_err() && step.fill.replace == Replace::Discard {

@@ -239,6 +239,29 @@ impl Restoring {
         self.save(&mut journal)
     }
 
+    /// Makes a prepared copy an empty directory, with the owner and the mode of the live one.
+    pub fn fill_empty(&self, copy: &NewCopy) -> Result<()> {
+        for item in self.journal()?.items.iter().filter(|item| item.name == copy.name) {
+            let live = match &item.spot {
+                Some(spot) => spot.live.clone(),
+                None => self.table.path(&item.name),
+            };
+            let imitate = || -> std::io::Result<()> {
+                let old = live.symlink_metadata()?;
+                if !old.is_dir() {
+                    return Err(std::io::ErrorKind::NotADirectory.into());
+                }
+                if item.new != item.work {
+                    spot::make_private(&item.new)?;
+                }
+                std::os::unix::fs::chown(&item.new, Some(old.uid()), Some(old.gid()))?;
+                std::fs::set_permissions(&item.new, old.permissions())
+            };
+            imitate().map_err(io("empty", shown(&item.name, &item.path)))?;
+        }
+        self.filled(copy)
+    }
+
     /// Adds a copy of a directory on this node, and fills it.
     pub fn add_copy(&self, wanted: Wanted, source: &Path, stops: bool) -> Result<()> {
         if source.is_symlink() || !source.is_dir() {

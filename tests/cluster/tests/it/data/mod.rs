@@ -2,6 +2,7 @@
 
 mod bad_disks;
 mod disks;
+mod dumps;
 mod gaps;
 mod history;
 mod listing;
