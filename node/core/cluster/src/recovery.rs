@@ -1,8 +1,12 @@
 //! What becomes of a cluster's objects when one manager starts over with them.
 
-use crate::task::is_over;
+use crate::orchestrator::{restart, slots};
+use crate::task::{self, is_over, was_stopped};
+use shoal_node_core_schedule::cron;
 use shoal_raft_objects::node::ManagerStatus;
-use shoal_raft_objects::{Cluster, Kind, Node, NodeId, NodeState, Proposal, Role, Task, Write};
+use shoal_raft_objects::{
+    Cluster, IdSource, Kind, Node, NodeId, NodeState, Proposal, Role, Service, Task, TaskState, Write,
+};
 use shoal_raft_store::{Outcome, State};
 use std::time::Duration;
 
@@ -83,6 +87,45 @@ pub fn left_behind(state: &State) -> Vec<Write> {
                 .map(|cluster| delete(Kind::Cluster, cluster.id.as_str())),
         )
         .collect()
+}
+
+/// The tasks in which a one-off job, or a service that is not restarted, has done its work.
+pub fn completions(state: &State, service: &Service) -> Vec<Task> {
+    let iteration = service.spec.mode.is_job().then_some(service.job_iteration);
+    let is_done = |task: &Task| {
+        task.status.state == TaskState::Complete
+            && task.job_iteration == iteration
+            && task.desired < TaskState::Remove
+            && !(was_stopped(task) || restart::allowed(task) || cron::is_scheduled(&service.spec))
+    };
+    let all = slots(state.tasks_of_service(&service.id).cloned().collect());
+    let newest = all.iter().filter_map(|slot| slot.newest());
+    newest.map(|task| Task::clone(task)).filter(is_done).collect()
+}
+
+/// Starts a service that was created again as stopped, with the [`completions`] that it had. Restored data has their results.
+pub fn start_completed(service: &Service, done: &[Task], ids: &mut dyn IdSource) -> Vec<Write> {
+    let started = Service {
+        stopped: false,
+        ..service.clone()
+    };
+    let mut writes = vec![Write::Update {
+        touched: service.meta.touched,
+        object: started.into(),
+    }];
+    for old in done {
+        // A replica's former node must not count as the place of its data.
+        let node = if old.slot == 0 {
+            old.node_id.clone()
+        } else {
+            NodeId::default()
+        };
+        let mut new = task::new(service, old.slot, node, old.status.timestamp, ids);
+        (new.desired, new.status.state) = (old.desired, TaskState::Complete);
+        new.status.message.clone_from(&old.status.message);
+        writes.push(Write::Create(new.into()));
+    }
+    writes
 }
 
 /// A warning for each node with labels: constraints may need them on the nodes that replace it.

@@ -59,7 +59,11 @@ impl Scheduler {
                         .recreate_service(&saved, &service)
                         .await
                     {
-                        Ok(()) => progress.report(name, "created again from the backup"),
+                        Ok(true) => progress.report(
+                            name,
+                            "created again from the backup; it had completed, and does not run again",
+                        ),
+                        Ok(false) => progress.report(name, "created again from the backup"),
                         Err(error) => failures.push(format!(
                             "could not create {name} again, so deploy the stack: {error}"
                         )),

@@ -5,6 +5,7 @@ use crate::ids::Ids;
 use crate::images::deploy;
 use shoal_api_backend::{ClusterNetworks, Error, Result};
 use shoal_api_types::network::{ConfigReference, NetworkCreateRequest};
+use shoal_node_core_cluster::recovery;
 use shoal_node_core_cluster::secret_versions::Versioned;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{
@@ -13,8 +14,8 @@ use shoal_raft_objects::{
 
 impl Control {
     /// Creates a service of `saved` with the image that it had. Its networks, secrets and configs are created unless their
-    /// names exist.
-    pub async fn recreate_service(&self, saved: &State, old: &Service) -> Result<()> {
+    /// names exist. Returns whether it had completed work, which is not repeated.
+    pub async fn recreate_service(&self, saved: &State, old: &Service) -> Result<bool> {
         let mut spec = old.spec.clone();
         for attachment in &mut spec.task_template.networks {
             if let Some(network) = saved.networks().get(&NetworkId::new(&attachment.target)) {
@@ -25,16 +26,28 @@ impl Control {
         self.recreate_files::<Config>(saved, &mut spec).await?;
         crate::volumes::before_write(&self.manager, &spec).await?;
         let (id, spec) = (&ServiceId::draw(&mut Ids), &spec);
+        let done = &recovery::completions(saved, old);
         let decide = |state| async move {
             let mut write = self.creation(state, id, spec.clone()).await?;
             if let Write::Create(Object::Service(service)) = &mut write {
-                std::sync::Arc::make_mut(service).image = deploy::carried_over(&old.image);
+                let service = std::sync::Arc::make_mut(service);
+                service.image = deploy::carried_over(&old.image);
+                service.stopped = !done.is_empty();
             }
             Ok(write)
         };
-        deploy::write_service(&self.manager.images, decide)
-            .await
-            .map(drop)
+        deploy::write_service(&self.manager.images, decide).await?;
+        if done.is_empty() {
+            return Ok(false);
+        }
+        let start = |state: &State| {
+            let writes = state
+                .service(id)
+                .map(|new| recovery::start_completed(new, done, &mut Ids));
+            Ok((writes.unwrap_or_default(), ()))
+        };
+        self.manager.ledger.change(start).await?;
+        Ok(true)
     }
 
     /// Returns its id.

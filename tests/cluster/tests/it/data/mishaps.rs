@@ -3,6 +3,7 @@
 use super::{DEPLOY, LIMIT, Project, shoal};
 use crate::across_nodes::{name, ok, sh, words};
 use crate::problems::await_problem;
+use crate::released::commands::await_exec;
 use crate::scheduled_backups::{add_target, single_host, snapshots};
 use crate::standby::await_point;
 use shoal_tests_cluster::{Cluster, IMAGE};
@@ -306,4 +307,47 @@ fn the_removal_of_a_version_names_the_files_that_remain() {
         1,
         &["could not delete all files", ".half-gone-0-app"],
     );
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_removed_stacks_restore_repeats_no_completed_job() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    let seeds = r#"  seed: &seed {image: IMAGE, command: sh -c "printf + >>/data/rows", volumes: ["data:/data"], restart: "no"}
+  once: *seed
+  db:
+    depends_on: {seed: {condition: service_completed_successfully}}
+"#;
+    add_target(host, c.world.dir());
+    let shop = Project::new(host, "shop", &SHOP.replace("  db:\n", seeds));
+    shop.expect(DEPLOY, 0, &[]);
+    await_exec(host, "shop_db.1", "cat /data/rows", "++");
+    back_up(host, "saved");
+    shoal(host, "stack rm shop", 0, &[]);
+    shoal(host, "data restore shop", 0, &["created again"]);
+    assert_eq!(rows(host), "saved");
+    shop.expect(DEPLOY, 0, &[]);
+    assert_eq!(rows(host), "saved");
+    shoal(host, "service run shop_seed", 0, &[]);
+    await_exec(host, "shop_db.1", "cat /data/rows", "saved+");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_restore_warns_that_the_last_snapshot_is_gone() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    deploy(&c, SHOP);
+    back_up(host, "first");
+    back_up(host, "second");
+    let last = snapshots(host, "shop_db").pop().unwrap();
+    script(host, &format!("rm ../store/services/shop_db/snapshots/{last}"));
+    shoal(
+        host,
+        "data restore shop",
+        0,
+        &[&format!("snapshot {last:.8}, is no longer in store")],
+    );
+    assert_eq!(rows(host), "first");
 }
