@@ -57,9 +57,7 @@ pub fn entries(facts: &Facts, name: &str) -> Vec<Entry> {
                 .iter()
                 .map(|item| format!("{item} is missing on {}", status.node)),
         );
-        status
-            .notes
-            .extend(unused::outdated(&facts.state, &status.contents));
+        status.notes.extend(unused::outdated(facts, &status.contents));
         if data.node.is_some() && status.node.is_empty() {
             status.notes.push("its node was removed".into());
         }

@@ -7,30 +7,47 @@ use shoal_api_types::event::STACK;
 use shoal_api_types::volume::Volume;
 use shoal_node_core_cluster::data;
 use shoal_node_core_cluster::volumes::records;
-use shoal_raft_objects::{CopyState, VolumeStorage};
+use shoal_raft_objects::{CopyState, Node, VolumeStorage};
 use shoal_raft_store::State;
-use std::sync::Arc;
 
 /// Describes the copies of `items` that other nodes still have under the same names.
-pub(super) fn outdated(state: &State, items: &[String]) -> Vec<String> {
-    let copies = items.iter().flat_map(|name| records::named(state, name));
-    // A host that joins again has a new id, and the outdated record has its old one.
-    let has_returned = |copy: &shoal_raft_objects::Volume| {
-        let is_former = |old: &Arc<shoal_raft_objects::Volume>| {
-            old.state == CopyState::Outdated && state.node(&old.node).is_none()
-        };
-        copy.state == CopyState::Found && !copy.empty && records::named(state, &copy.name).any(is_former)
-    };
-    copies
-        .filter(|copy| copy.state == CopyState::Outdated || has_returned(copy) || data::left(state, copy).is_some())
-        .filter_map(|copy| {
-            let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
-            Some(format!(
+pub(super) fn outdated(facts: &Facts, items: &[String]) -> Vec<String> {
+    let mut all = Vec::new();
+    for name in items {
+        for node in facts
+            .state
+            .nodes()
+            .iter()
+            .filter(|node| has_former(facts, node, name))
+        {
+            let node = node.display_name();
+            all.push(format!(
                 "{node} has the former copy of {name}, perhaps with writes that no version has: to return to it, stop its services and \
                  run `shoal volume use {node}/{name}`"
-            ))
+            ));
+        }
+    }
+    all
+}
+
+fn has_former(facts: &Facts, node: &Node, name: &str) -> bool {
+    let state = &facts.state;
+    let is_found = match records::get(state, name, &node.id) {
+        Some(copy) if copy.state == CopyState::Outdated || data::left(state, copy).is_some() => return true,
+        Some(copy) => copy.state == CopyState::Found && !copy.empty,
+        // No survey looks for the data of a service that runs.
+        None => facts
+            .unused
+            .iter()
+            .any(|(host, volume)| volume.name == name && host == node.display_name()),
+    };
+    // A host that joins again has a new id, and the record with its old one is soon deleted.
+    is_found
+        && records::named(state, name).any(|other| match other.state {
+            CopyState::Current => other.meta.created_at < node.meta.created_at,
+            CopyState::Outdated => state.node(&other.node).is_none(),
+            _ => false,
         })
-        .collect()
 }
 
 /// The data that services have given up, each with its node. The containers of their earlier tasks may still have it.

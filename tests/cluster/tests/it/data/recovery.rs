@@ -1,12 +1,12 @@
 //! A default target protects a file without Shoal's labels.
 
 use super::{DEPLOY, LIMIT, Project, empty_host, join, shoal};
-use crate::across_nodes::{ok, sh, words};
+use crate::across_nodes::{name, ok, sh, words};
 use crate::problems::await_problem;
 use crate::released::commands::{await_exec, await_output};
 use crate::scheduled_backups::{add_target, single_host};
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, Tool, World, eventually, run_ok};
+use shoal_tests_harness::{Host, Tool, World, eventually, run, run_ok};
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
@@ -173,9 +173,8 @@ fn a_hosts_backups_outlive_its_swarm() {
     assert_eq!(ok(&host, "exec db cat /d/f"), "newer");
 }
 
-#[test]
-#[ignore = "slow: tests/run long data"]
-fn a_recovery_leaves_the_newer_data_of_a_surviving_worker_alone() {
+/// The hosts are the lost manager, its former worker with newer data than the backup, and the new manager.
+fn recover_beside_a_survivor() -> Cluster {
     let mut c = Cluster::form_with_tool(1, 1, Tool::Restic);
     let target = format!("{} --key-file key", c.world.dir().join("target").display());
     let old = &c.hosts[0];
@@ -192,9 +191,35 @@ fn a_recovery_leaves_the_newer_data_of_a_surviving_worker_alone() {
     sh(old, "exec db.1", "echo newer >/data/file");
     c.hosts[0].crash();
 
-    let manager = &empty_host(&mut c.world, "new");
-    shoal(manager, &format!("backup recover {target}"), 0, &["db.1"]);
+    let manager = empty_host(&mut c.world, "new");
+    shoal(&manager, &format!("backup recover {target}"), 0, &["db.1"]);
     ok(&c.hosts[1], "swarm leave");
+    c.hosts.push(manager);
+    c
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn the_list_names_a_survivor_that_joins_after_the_restore() {
+    let c = recover_beside_a_survivor();
+    let manager = &c.hosts[2];
+    ok(manager, "service update -d --constraint-rm node.role==worker db");
+    shoal(manager, "backup restore --all", 0, &[]);
+    join(&c.hosts[1], manager, "worker");
+    let advice = format!("shoal volume use {}/data", name(&c.hosts[1]));
+    eventually("the survivor's copy is named", LIMIT, || {
+        let output = run(&mut manager.shoal_command(&words("data ls db")));
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
+            .contains(&advice)
+            .then_some(())
+    });
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_recovery_leaves_the_newer_data_of_a_surviving_worker_alone() {
+    let c = recover_beside_a_survivor();
+    let manager = &c.hosts[2];
     join(&c.hosts[1], manager, "worker");
     await_exec(manager, "db.1", "cat /data/file", "newer");
     eventually("no restore is advised", LIMIT, || {
