@@ -9,7 +9,7 @@ use crate::{Scheduler, now};
 use futures_util::future::join_all;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::backup::{
-    FailureKind, Job, JobReport, Operation, PauseReason, Repository, Source, SourceKind, Subject,
+    FailureKind, Job, JobReport, Operation, PauseReason, Repository, Source, SourceKind,
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same};
@@ -94,13 +94,13 @@ impl Scheduler {
     /// Finds the sources of an added target's catalog whose data is still here. The others keep awaiting a restore.
     pub(crate) async fn continue_series(&self, target: &BackupTarget, catalog: &[Source]) -> Result<()> {
         for source in self.stored_sources().await? {
-            let saved = catalog.iter().find(|saved| saved.name == source.name);
+            let saved = catalog
+                .iter()
+                .find(|saved| saved.name == source.name && !saved.awaits_restore);
             let Some(saved) = saved.filter(|_| source.target == target.name && source.awaits_restore) else {
                 continue;
             };
-            let is_continued = |found: &JobReport| records::is_continued(saved, &source.subject, found);
-            self.continue_if(target, &source, &saved.subject, is_continued)
-                .await?;
+            self.continue_if_present(target, &source, saved).await?;
         }
         Ok(())
     }
@@ -119,11 +119,8 @@ impl Scheduler {
                     .any(|node| node.id == source.subject.node_id && !node.down);
                 source.target == target.name && source.awaits_restore && source.active && is_up
             });
-            let check = |source: Source| async move {
-                let has_survived = |found: &JobReport| records::has_survived(&source, found);
-                self.continue_if(target, &source, &source.subject, has_survived)
-                    .await
-            };
+            let check =
+                |source: Source| async move { self.continue_if_present(target, &source, &source).await };
             join_all(all.into_iter().map(check))
                 .await
                 .into_iter()
@@ -132,18 +129,17 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Ends the wait for a restore if `is_own` accepts what the source's node has of the data of `saved`.
-    async fn continue_if(
+    /// Ends the wait for a restore if the source's node has the data of `saved`.
+    async fn continue_if_present(
         &self,
         target: &BackupTarget,
         source: &Source,
-        saved: &Subject,
-        is_own: impl Fn(&JobReport) -> bool,
+        saved: &Source,
     ) -> Result<()> {
-        let names = records::contents(saved).cloned().collect();
+        let names = records::contents(&saved.subject).cloned().collect();
         let found = self.query(source, Operation::Identify { names }).await;
         // The catalog can be older than the last snapshot.
-        if found.is_some_and(|found| is_own(&found))
+        if found.is_some_and(|found| records::is_continued(saved, &source.subject, &found))
             && let Ok((all, _)) = self.list(target, source).await
         {
             let latest = retention::choose(source, target, &all, "").ok();

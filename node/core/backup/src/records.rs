@@ -189,30 +189,21 @@ pub fn check_history(source: &Source, all: &[StoredSnapshot]) -> Result<(), JobE
     }
 }
 
-/// Whether the data that a catalog describes as `saved` is the data of `present`, whose node has reported `found`.
+/// Whether the data that `saved` describes is the data of `present`, whose node has reported `found`. It is then at least as new
+/// as its last backup.
 pub fn is_continued(saved: &Source, present: &Subject, found: &JobReport) -> bool {
-    let (old, found) = (&saved.subject, identities(found));
+    let (old, ids, required) = (&saved.subject, identities(found), saved.required_counts());
     let is_known = |name: &String| saved.identities.contains_key(name);
-    // Only a volume's identity is unique across hosts, and a single host has no id.
-    let is_same_host = (&old.node_id, &old.node) == (&present.node_id, &present.node)
-        && (!old.node_id.is_empty() || old.folders.iter().any(is_known));
-    !saved.awaits_restore
-        && (is_same_host || old.volumes.iter().any(is_known))
-        && contents(old).all(|name| !is_known(name) || saved.identities.get(name) == found.get(name))
-}
-
-/// Whether a recovered source's node has reported the very data of its last backup, which is then at least as new.
-pub fn has_survived(source: &Source, found: &JobReport) -> bool {
-    let (present, required) = (identities(found), source.required_counts());
-    let is_behind = |name: &String| {
+    let is_current = |name: &String| {
         let counts = found.counts.get(name).zip(required.get(name));
-        counts.is_some_and(|(own, newest)| own.is_behind(newest))
+        saved.identities.get(name) == ids.get(name)
+            && !counts.is_some_and(|(own, newest)| own.is_behind(newest))
     };
-    let mut saved = contents(&source.subject)
-        .filter(|name| source.identities.contains_key(*name))
-        .peekable();
-    saved.peek().is_some()
-        && saved.all(|name| source.identities.get(name) == present.get(name) && !is_behind(name))
+    // Only a volume's identity is unique across hosts. A single host has no id, and a recovered source has taken its present node's.
+    let is_same_host = (&old.node_id, &old.node) == (&present.node_id, &present.node)
+        && (!(old.node_id.is_empty() || saved.awaits_restore) || old.folders.iter().any(is_known));
+    (is_same_host || old.volumes.iter().any(is_known))
+        && contents(old).all(|name| !is_known(name) || is_current(name))
 }
 
 /// The names of the volumes and host paths.

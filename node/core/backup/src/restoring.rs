@@ -1,5 +1,6 @@
 //! What a restore's request means: which snapshots, which file, and which names beside the live data.
 
+use crate::records::{is_live, share_data};
 use crate::sets::Mount;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{EMPTY_VERSION, RestoreData, Source, SourceKind, StoredSnapshot};
@@ -78,6 +79,23 @@ pub fn newest_at<'a>(
     begun.max_by_key(|snapshot| snapshot.time)
 }
 
+/// A removed stack may have been a Compose project of the same name, or the reverse. Of the ended sources, keeps the kind that
+/// has the newest `requested` snapshot, or without any the newest backup.
+pub fn of_one_kind<'a>(sources: &'a [Source], requested: &[(&Source, Timestamp)]) -> Vec<&'a Source> {
+    let times = |source: &&Source| {
+        let own = requested.iter().filter(|(other, _)| share_data(other, source));
+        (
+            own.map(|(_, time)| *time).max(),
+            source.last.as_ref().map(|last| last.time),
+        )
+    };
+    let kind = sources.iter().max_by_key(times).map(|source| source.subject.kind);
+    sources
+        .iter()
+        .filter(|source| is_live(source) || Some(source.subject.kind) == kind)
+        .collect()
+}
+
 /// The one of `items` that has `path`, and the rest of the path in it.
 pub fn locate(path: &str, items: &[String], mounts: &[Mount]) -> Result<(String, String), String> {
     let path = Path::new(path);
@@ -153,7 +171,7 @@ pub fn is_other_name(source: &Source, other: &Source) -> bool {
         // A later volume of the same name has other data.
         && !source.identities.is_empty()
         && source.identities == other.identities
-        && crate::records::share_data(source, other)
+        && share_data(source, other)
 }
 
 #[cfg(test)]

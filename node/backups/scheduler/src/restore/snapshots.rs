@@ -108,33 +108,20 @@ impl Scheduler {
             }
         };
         let is_exact = |snapshot: &StoredSnapshot| exact.iter().any(|only| only.id == snapshot.id);
-        // A removed stack may have been a Compose project of the same name, or the reverse. The requested version decides.
-        let is_requested = |snapshot: &&StoredSnapshot| match request.at {
+        let is_requested = |snapshot: &StoredSnapshot| match request.at {
             Some(at) => snapshot.time <= at,
             None => is_exact(snapshot) || (run.is_some() && snapshot.run() == run),
         };
-        let time = |source: &&Source| match version.is_some() || request.at.is_some() {
-            true => {
-                let own = all
-                    .iter()
-                    .filter(|series| records::share_data(&series.source, source));
-                let snapshots = own.flat_map(|series| &series.snapshots);
-                snapshots.filter(is_requested).map(|snapshot| snapshot.time).max()
-            }
-            false => source.last.as_ref().map(|last| last.time),
-        };
-        let kind = needed.iter().max_by_key(time).map(|source| source.subject.kind);
-        let needed: Vec<&Source> = needed
-            .iter()
-            .filter(|source| records::is_live(source) || Some(source.subject.kind) == kind)
-            .collect();
+        let mut requested = Vec::new();
+        for series in &all {
+            let own = series.snapshots.iter().filter(|snapshot| is_requested(snapshot));
+            requested.extend(own.map(|snapshot| (&series.source, snapshot.time)));
+        }
+        let needed = restoring::of_one_kind(&needed, &requested);
         let mut found = Vec::new();
         for series in &all {
             let snapshot = match (version, request.at) {
-                (Some(_), _) => series
-                    .snapshots
-                    .iter()
-                    .rfind(|snapshot| is_exact(snapshot) || (run.is_some() && snapshot.run() == run)),
+                (Some(_), _) => series.snapshots.iter().rfind(|snapshot| is_requested(snapshot)),
                 (None, Some(at)) => restoring::newest_at(&series.snapshots, &every, at),
                 (None, None) => {
                     // A volume or folder that is no longer mounted is only in earlier snapshots.
