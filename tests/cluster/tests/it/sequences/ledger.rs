@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
-pub const LOST: &str = "acknowledged records are lost";
+const LOST: &str = "acknowledged records are lost";
 const OVERLAP: &str = "a replaced task has written";
 const REPEATED: &str = "a record of the visitor was written twice";
 

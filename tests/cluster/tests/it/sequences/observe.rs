@@ -1,7 +1,6 @@
 //! The check after each step: every service writes, waits and says why, or has no replica; and its records are intact.
 
 use super::Failure;
-use super::ledger::LOST;
 use super::operator::Operator;
 use super::project::Role;
 use serde_json::Value;
@@ -80,29 +79,21 @@ impl Operator<'_> {
         let acknowledged = self.visitor.take_acknowledged();
         self.acks.extend(self.pipe.take());
         let earlier = self.acks.len();
-        let mut sticky = BTreeSet::new();
         let settled = poll("a service neither writes nor says why it waits", |elapsed| {
             self.watch_site();
             self.acks.extend(self.pipe.take());
             let services = self.get("/services")?;
-            let is_sticky =
-                |service: &&Value| service["Spec"]["Labels"]["shoal.volumes.affinity"] != "strict";
-            sticky = items(&services)
-                .filter(is_sticky)
-                .filter_map(|service| self.role_of(service))
-                .collect();
             let writers = self.acks[earlier..].iter().map(|ack| ack.task()).collect();
             self.check_tasks(&services, &writers, may_wait.then_some(elapsed))
         });
-        let unavailable = self.unavailable_nodes()?;
-        self.unavailable.extend(&unavailable);
         // Includes the last records of tasks that the final attempt found stopped.
         self.acks.extend(self.pipe.take());
         let writes = |role| self.acks[earlier..].iter().any(|ack| ack.role == role);
         let both_write = writes(Role::Api) && writes(Role::Worker);
         self.visits.check(&self.acks, &acknowledged)?;
-        self.check_records(&sticky)?;
-        self.unavailable = unavailable;
+        for ack in std::mem::take(&mut self.acks) {
+            self.logs[ack.role as usize].accept(&ack)?;
+        }
         settled?.iter().for_each(|wait| println!("    {wait}"));
         let [api, worker] = [Role::Api, Role::Worker].map(|role| &self.logs[role as usize].host);
         if both_write && api != worker && !self.has_diverged {
@@ -189,24 +180,5 @@ impl Operator<'_> {
             waits.push(format!("{name} waits: {reason}"));
         }
         Ok(waits)
-    }
-
-    /// `docker stack deploy` makes services `sticky`. Such a service may leave its data on a node that is drained or down, but
-    /// never by a deploy, and is not kept from starting beside a task that stops. Nothing else excuses a loss.
-    fn check_records(&mut self, sticky: &BTreeSet<Role>) -> Result<(), Failure> {
-        for ack in std::mem::take(&mut self.acks) {
-            let Err(failure) = self.logs[ack.role as usize].accept(&ack) else {
-                continue;
-            };
-            let is_left_behind =
-                !self.has_deployed && self.unavailable.iter().any(|node| self.has_copy(*node, ack.role));
-            if !sticky.contains(&ack.role) || (failure.kind == LOST && !is_left_behind) {
-                return Err(failure);
-            }
-            println!("    as sticky allows, {failure}");
-            self.has_diverged = true;
-            self.logs[ack.role as usize].abandon(ack.records);
-        }
-        Ok(())
     }
 }

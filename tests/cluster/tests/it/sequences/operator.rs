@@ -33,12 +33,8 @@ pub struct Operator<'a> {
     pub logs: [Log; 4],
     pub down: Option<usize>,
     pub via: usize,
-    /// The nodes that were down or drained when the step began.
-    pub unavailable: BTreeSet<usize>,
-    /// Data was left behind or deleted, so a volume may have several copies.
+    /// Data was deleted, so a volume may have several copies.
     pub has_diverged: bool,
-    /// The present step has deployed the stack.
-    pub has_deployed: bool,
     /// The output of the last command.
     pub output: String,
     /// The service and the contents of the last `backup run`.
@@ -77,9 +73,7 @@ impl<'a> Operator<'a> {
             logs: Default::default(),
             down: None,
             via: 0,
-            unavailable: BTreeSet::new(),
             has_diverged: false,
-            has_deployed: false,
             output: String::new(),
             directory,
             snapshot: None,
@@ -93,7 +87,6 @@ impl<'a> Operator<'a> {
     pub fn perform(&mut self, step: Step) -> Outcome {
         self.via = (step.via + usize::from(self.down == Some(step.via))) % 3;
         let stack = self.project.stack.clone();
-        self.has_deployed = false;
         match step.action {
             Action::Deploy(tool) => self.deploy(tool, "--detach"),
             Action::Edit(role) => self.edit(role),
@@ -165,7 +158,6 @@ impl<'a> Operator<'a> {
         file: &serde_json::Value,
         stack: &str,
     ) -> Outcome {
-        self.has_deployed = true;
         fs::write(self.directory.join("input"), file.to_string()).unwrap();
         self.run(
             tool,
