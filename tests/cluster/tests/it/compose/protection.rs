@@ -79,6 +79,16 @@ fn a_host_that_boots_without_its_disks_starts_nothing_empty() {
     fs::remove_file(spool.join("log")).unwrap();
     host.start();
     await_starts(&spool, 1);
+    eventually("the missing data is named", LIMIT, || {
+        assert!(
+            !volumes.join("app_data/_data/log").exists(),
+            "the database has started empty"
+        );
+        host.api("GET", "/shoal/problems", None)
+            .text()
+            .contains("data-missing")
+            .then_some(())
+    });
     await_problem(host, "app_db=data-missing", true);
     await_problem(host, "app_files=data-missing", true);
     // A look at the volume creates an empty one, which the next survey finds.

@@ -10,6 +10,7 @@ mod membership;
 mod mishaps;
 mod neighbours;
 mod recovery;
+mod released_commands;
 mod restore;
 mod scope;
 mod substitutes;

@@ -58,26 +58,33 @@ fn a_stopped_daemon_leaves_the_task_running() {
     await_renewers(&c.hosts[owner], 0);
 }
 
-#[test]
-#[ignore = "waits for leases and holds"]
-fn a_shutdown_fails_over_with_every_write() {
-    let mut c = Cluster::form(1, 1);
+/// Also returns the warnings of the update that makes the only manager the standby.
+fn with_standby_on_the_manager() -> (Cluster, Clients, String) {
+    let c = Cluster::form(1, 1);
     create_server(&c, &format!("{ON_WORKERS} --stop-signal KILL"));
-    let mut clients = Clients::start(&c);
+    let clients = Clients::start(&c);
     clients.await_ack();
-    // The only manager becomes the standby.
     let update = run(&mut shoal(
         &c.hosts[0],
         "service update -d --no-resolve-image --constraint-rm node.role==worker db",
     ));
-    has(
-        &String::from_utf8_lossy(&update.stderr),
-        "fewer than three managers",
-    );
     await_protected(&c, &clients);
+    (c, clients, String::from_utf8_lossy(&update.stderr).into_owned())
+}
+
+#[test]
+#[ignore = "waits for leases and holds"]
+fn a_standby_on_the_only_manager_is_named() {
+    let (c, _clients, warnings) = with_standby_on_the_manager();
+    has(&warnings, "fewer than three managers");
     let advice = run(&mut shoal(&c.hosts[0], "status"));
     has(&String::from_utf8_lossy(&advice.stderr), "db.1 freezes while");
+}
 
+#[test]
+#[ignore = "waits for leases and holds"]
+fn a_shutdown_fails_over_with_every_write() {
+    let (mut c, mut clients, _) = with_standby_on_the_manager();
     assert_eq!(c.hosts[1].shut_down(), Some(0));
     await_takeover(&clients, 0);
     await_renewers(&c.hosts[1], 0);

@@ -80,6 +80,10 @@ fn a_restricted_worker_receives_only_its_approved_jobs() {
         .shoal_command(&words(&add))
         .envs(S3Server::CREDENTIALS)
         .env("AWS_SESSION_TOKEN", "a"));
+    has(
+        &String::from_utf8_lossy(&temporary.stderr),
+        "will fail when it expires",
+    );
     c.hosts.iter().for_each(run_shop);
     let service = format!("{ON_REQUEST} --constraint node.role==worker --mount src=web,dst=/data");
     c.sleepers(0, "web", 1, &words(&service));
@@ -100,10 +104,6 @@ fn a_restricted_worker_receives_only_its_approved_jobs() {
     assert_eq!(seen(), [""; 0]);
     refused(manager, "backup ls cluster", "too old");
     set_restic(&require(Tool::Restic));
-    has(
-        &String::from_utf8_lossy(&temporary.stderr),
-        "will fail when it expires",
-    );
 
     let source = format!("shop-db-1@{}", name(worker));
     for line in [format!("backup run {source}"), "status".into()] {
