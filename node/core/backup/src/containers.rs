@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 const TASK: &str = "com.docker.swarm.task.id";
+const COMPOSE_IMAGE: &str = "com.docker.compose.image";
 const POD: &str = "io.kubernetes.pod.uid";
 pub(crate) const ANONYMOUS: &str = "com.docker.volume.anonymous";
 /// Begins the name of a builder, whose volume is a cache.
@@ -126,6 +127,22 @@ impl Host<'_> {
         }
     }
 
+    /// Whether it only has the labels of one of Compose's containers, from an image that `docker commit` has made of that.
+    fn is_committed_copy(&self, container: &ContainerSummary) -> bool {
+        let has_other_image = |one: &ContainerSummary| {
+            one.labels
+                .get(COMPOSE_IMAGE)
+                .is_some_and(|id| *id != one.image_id)
+        };
+        // Tools that update a container keep its label, so the original may have another image too.
+        let is_original = |other: &ContainerSummary| {
+            is_plain(other)
+                && replica(other) == replica(container)
+                && (!has_other_image(other) || other.created < container.created)
+        };
+        has_other_image(container) && self.containers.iter().any(is_original)
+    }
+
     /// Those with a label come first, and then Compose's.
     fn members(&self) -> Vec<Member<'_>> {
         let volumes: BTreeMap<_, _> = self.volumes.iter().map(|volume| (&volume.name, volume)).collect();
@@ -162,7 +179,8 @@ impl Host<'_> {
             {
                 continue;
             }
-            let (mut owner, mut uncovered) = (owner(container), Vec::new());
+            let (mut owner, mut uncovered) =
+                (owner(container, self.is_committed_copy(container)), Vec::new());
             for mount in &container.mounts {
                 let (path, writes) = (mount.destination.clone(), mount.rw);
                 match item(mount) {
@@ -220,22 +238,26 @@ fn item(mount: &MountPoint, volume: Option<&Volume>) -> Option<String> {
     )
 }
 
-fn owner(container: &ContainerSummary) -> Owner {
+fn replica(container: &ContainerSummary) -> [Option<&str>; 3] {
+    ["project", "service", "container-number"].map(|key| compose(container, key))
+}
+
+fn owner(container: &ContainerSummary, is_copy: bool) -> Owner {
+    let replica = if is_copy { [None; 3] } else { replica(container) };
     // Compose renames a container while it replaces it.
-    let (source, repository) =
-        match ["project", "service", "container-number"].map(|key| compose(container, key)) {
-            [Some(project), Some(service), Some(number)] => (
-                format!("{project}-{service}-{number}"),
-                format!("compose/{project}/{service}"),
-            ),
-            _ => (
-                name(container).to_owned(),
-                format!("containers/{}", name(container)),
-            ),
-        };
+    let (source, repository) = match replica {
+        [Some(project), Some(service), Some(number)] => (
+            format!("{project}-{service}-{number}"),
+            format!("compose/{project}/{service}"),
+        ),
+        _ => (
+            name(container).to_owned(),
+            format!("containers/{}", name(container)),
+        ),
+    };
     Owner {
         name: name(container).into(),
-        stack: compose(container, "project").unwrap_or_default().into(),
+        stack: replica[0].unwrap_or_default().into(),
         source,
         repository,
         labels: container.labels.clone(),

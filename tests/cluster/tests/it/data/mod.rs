@@ -9,6 +9,7 @@ mod listing;
 mod membership;
 mod mishaps;
 mod neighbours;
+mod owners;
 mod recovery;
 mod released_commands;
 mod restore;
