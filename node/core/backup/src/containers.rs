@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 
 const TASK: &str = "com.docker.swarm.task.id";
 const COMPOSE_IMAGE: &str = "com.docker.compose.image";
+const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 const POD: &str = "io.kubernetes.pod.uid";
 pub(crate) const ANONYMOUS: &str = "com.docker.volume.anonymous";
 /// Begins the name of a builder, whose volume is a cache.
@@ -200,6 +201,7 @@ impl Host<'_> {
                 uncovered,
             });
         }
+        drop_visits(&mut all, &volumes);
         all.sort_by_cached_key(|Member { container, owner, .. }| {
             (
                 !is_labelled(container),
@@ -208,6 +210,40 @@ impl Host<'_> {
             )
         });
         all
+    }
+}
+
+/// Leaves each volume to the application that it belongs to. Another one that only reads it, or whose project has not created it,
+/// is a visitor, unless it has a label.
+fn drop_visits(all: &mut [Member<'_>], volumes: &BTreeMap<&String, &Volume>) {
+    // By volume, the projects that write and value it. An empty name stands for containers without a project.
+    let mut writers = BTreeMap::<String, BTreeSet<String>>::new();
+    for Member { owner, .. } in all.iter().filter(|member| !member.owner.is_disposable()) {
+        for mount in owner
+            .mounts
+            .iter()
+            .filter(|mount| mount.writes && !owner.excludes(&mount.path))
+        {
+            writers
+                .entry(mount.item.clone())
+                .or_default()
+                .insert(owner.stack.clone());
+        }
+    }
+    for Member { owner, .. } in all.iter_mut().filter(|member| !is_labelled(member.container)) {
+        owner.mounts.retain(|mount| {
+            let Some((volume, writers)) = volumes.get(&mount.item).zip(writers.get(&mount.item)) else {
+                return true;
+            };
+            match volume
+                .labels
+                .get(COMPOSE_PROJECT)
+                .filter(|creator| writers.contains(*creator))
+            {
+                Some(creator) => *creator == owner.stack,
+                None => mount.writes || (!owner.stack.is_empty() && writers.contains(&owner.stack)),
+            }
+        });
     }
 }
 

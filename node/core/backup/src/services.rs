@@ -1,9 +1,11 @@
 //! The data sets of services.
 
+use crate::records::contents;
 use crate::sets::{Mount, Owner, Set, subpaths};
-use shoal_api_types::backup::{SourceKind, Subject};
+use shoal_api_types::backup::{Source, SourceKind, Subject};
 use shoal_api_types::event::STACK;
 use shoal_node_core_cluster::data::{self, DataPolicy, DataSet};
+use shoal_node_core_cluster::volumes::records;
 use shoal_node_core_cluster::volumes::restore::Restore;
 use shoal_raft_objects::{Task, TaskState};
 use shoal_raft_store::State;
@@ -58,6 +60,35 @@ pub fn set(state: &State, data: &DataSet) -> Set {
     let is_empty = set.items().next().is_none();
     set.lacks_data = node.is_none() || (task.is_none() && is_empty && !set.absent.is_empty());
     set
+}
+
+/// The stacks that write to a volume or folder of the subject.
+pub fn writers<'a>(state: &'a State, subject: &Subject, item: &str) -> Vec<&'a str> {
+    let copy = records::get(state, item, &subject.node_id.as_str().into());
+    let members = copy.into_iter().flat_map(|copy| &copy.members);
+    members
+        .filter(|member| member.writes && !member.stack.is_empty())
+        .map(|member| member.stack.as_str())
+        .collect()
+}
+
+/// The sources of other stacks that have the only backups of data that `stack` writes. A group is saved once, also if it spans stacks.
+pub fn foreign_sources<'a>(state: &State, all: &'a [Source], stack: &str) -> Vec<&'a Source> {
+    let (own, mut others): (Vec<_>, Vec<_>) = all
+        .iter()
+        .filter(|source| source.subject.kind == SourceKind::Service)
+        .partition(|source| source.subject.stack == stack);
+    others.retain(|other| {
+        let is_saved = |item: &String| {
+            own.iter()
+                .any(|source| contents(&source.subject).any(|saved| saved == item))
+        };
+        other.active
+            && !other.subject.dump
+            && contents(&other.subject)
+                .any(|item| !is_saved(item) && writers(state, &other.subject, item).contains(&stack))
+    });
+    others
 }
 
 fn running<'a>(state: &'a State, data: &DataSet, policy: &DataPolicy) -> Option<&'a Task> {

@@ -99,7 +99,7 @@ impl Owner {
         is_disposable(&self.labels) && !self.labels.contains_key(BACKUP)
     }
 
-    fn excludes(&self, path: &str) -> bool {
+    pub(crate) fn excludes(&self, path: &str) -> bool {
         excluded_paths(&self.labels).any(|top| below(path, top).is_some())
     }
 

@@ -64,6 +64,10 @@ impl Scheduler {
             );
             choices.unavailable.push((dump.name, why));
         }
+        if order.request.path.is_empty() && order.meaning.item.is_none() && !order.is_all() {
+            self.spare_other_stacks(order, &mut choices.chosen, progress)?;
+            self.warn_of_shared(order, &choices.chosen, progress).await?;
+        }
         if order.request.discard_live
             && (!choices.promotions.is_empty() || choices.chosen.iter().any(|choice| choice.backup.is_none()))
         {

@@ -11,8 +11,8 @@ use shoal_api_types::backup::{
 };
 use shoal_api_types::container::ContainerInspect;
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::records;
 use shoal_node_core_backup::sets::Mount;
+use shoal_node_core_backup::{records, services};
 use shoal_node_core_cluster::data::{self, DataSet};
 use shoal_raft_objects::FeatureLevel;
 use std::time::Duration;
@@ -125,8 +125,13 @@ impl Scheduler {
                 .map(|set| &set.subject)
                 .chain(sources.iter().map(|source| &source.subject))
         };
-        let is_stack =
-            !name.is_empty() && !subjects().any(is_member) && subjects().any(|subject| subject.stack == name);
+        let foreign = services::foreign_sources(&self.state()?.unwrap_or_default(), &all, text);
+        let is_stack = !name.is_empty()
+            && !subjects().any(is_member)
+            && (!foreign.is_empty() || subjects().any(|subject| subject.stack == name));
+        if is_stack {
+            sources.extend(foreign.into_iter().cloned());
+        }
         let is_meant = |set: &mut Holder| {
             let own = &set.subject;
             let is_saved = |source: &Source| {

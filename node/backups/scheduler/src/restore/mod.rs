@@ -14,6 +14,7 @@ mod meaning;
 mod placement;
 mod removed_stack;
 mod running;
+mod shared;
 mod snapshots;
 mod switch;
 mod unfinished;

@@ -81,7 +81,13 @@ pub fn entries(facts: &Facts, name: &str) -> Vec<Entry> {
     for copy in &facts.kept {
         add_kept(&mut all, copy);
     }
-    all.retain(|entry| name.is_empty() || entry.has_name(name.trim_end_matches('/')));
+    let sources = Vec::from_iter(facts.sources.iter().map(|status| status.source.clone()));
+    let foreign = services::foreign_sources(&facts.state, &sources, name);
+    all.retain(|entry| {
+        name.is_empty()
+            || entry.has_name(name.trim_end_matches('/'))
+            || entry.sources.iter().any(|source| foreign.contains(&source))
+    });
     all.sort_by_cached_key(|entry| (entry.status.stack.clone(), entry.status.name.clone()));
     all
 }
