@@ -1,6 +1,6 @@
 //! Replaces volumes with directories that were filled beside them.
 
-use crate::error::{Error, Result, io};
+use crate::error::{Error, Result};
 use crate::table::{Volume, VolumeTable, error};
 use crate::versions::Wanted;
 use shoal_api_backend::Class;
@@ -37,11 +37,7 @@ impl VolumeTable {
                     replace: if replace { Replace::Expire } else { Replace::Refuse },
                     ..Wanted::default()
                 };
-                for copy in restoring.add(vec![wanted], false)? {
-                    shoal_node_os::file::rename(&staged.path(), &copy.directory)
-                        .map_err(io("create", copy.directory.display()))?;
-                    restoring.filled(&copy)?;
-                }
+                restoring.add_staged(wanted, &staged.path())?;
             }
             restoring.lock(Vec::new())?;
             restoring.switch()

@@ -262,6 +262,18 @@ impl Restoring {
         self.filled(copy)
     }
 
+    /// Adds a filled directory from the disk of the volumes. It is moved if possible.
+    pub(crate) fn add_staged(&self, wanted: Wanted, staged: &Path) -> Result<()> {
+        if self.table.spot(&wanted.name, "")?.is_some() {
+            return self.add_copy(wanted, staged, false);
+        }
+        for copy in self.add(vec![wanted], false)? {
+            file::rename(staged, &copy.directory).map_err(io("create", copy.directory.display()))?;
+            self.filled(&copy)?;
+        }
+        Ok(())
+    }
+
     /// Adds a copy of a directory on this node, and fills it.
     pub fn add_copy(&self, wanted: Wanted, source: &Path, stops: bool) -> Result<()> {
         if source.is_symlink() || !source.is_dir() {

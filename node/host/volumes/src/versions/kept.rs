@@ -101,7 +101,9 @@ impl VolumeTable {
     pub(crate) fn keep_locked(&self, names: &[String], until: i64, reason: &str) -> Result<()> {
         let mut present = Vec::new();
         for name in names {
-            match self.spot(name, "")? {
+            // A volume must be locked, wherever its files are.
+            let spot = name.starts_with('/').then(|| self.spot(name, ""));
+            match spot.transpose()?.flatten() {
                 Some(spot) if spot.has_files().map_err(io("examine", name))? => {
                     present.push((name, Some(spot)))
                 }

@@ -21,7 +21,7 @@ pub const SQLITE_JOURNALS: [&str; 2] = ["-wal", "-journal"];
 /// Bounds the comparison of live files with a new copy. Each entry counts as a block too.
 const COMPARED_BYTES_MAX: u64 = 16 << 20;
 
-/// A host folder or file, or a path in a folder or volume.
+/// A host folder or file, a volume on a disk of its own, or a path in a folder or volume.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Spot {
     /// Without symbolic links above it.
@@ -33,10 +33,28 @@ pub(super) struct Spot {
 }
 
 impl VolumeTable {
-    /// `None` for a whole volume.
+    /// Whether a link or a mount has put the volume's files on a disk of their own, which a new directory would not be on.
+    fn has_own_disk(&self, name: &str, mounts: &str) -> bool {
+        let is_plain = self
+            .stored(name)
+            .is_ok_and(|volume| !volume.options.contains_key("size"))
+            && self.mark(name).is_none();
+        let (Ok(all), Ok(real)) = (resolve(self.directory()), resolve(&self.path(name))) else {
+            return false;
+        };
+        let own = all.join(name);
+        let mount = binds::mounted_at(mounts, &real.to_string_lossy());
+        is_plain
+            && (!real.starts_with(&own)
+                || mount.is_some_and(|mount| Path::new(&mount.point).starts_with(&own)))
+    }
+
+    /// `None` for a whole volume, unless it has a disk of its own: that is restored like a folder.
     pub(super) fn spot(&self, name: &str, path: &str) -> Result<Option<Spot>> {
+        let mounts = file::read_text("/proc/self/mountinfo").map_err(io("read", "the mount table"))?;
         let is_folder = name.starts_with('/');
-        if !is_folder && path.is_empty() {
+        let is_outside = is_folder || self.has_own_disk(name, &mounts);
+        if !is_outside && path.is_empty() {
             return Ok(None);
         }
         let refuse = |why: &str| Err(Error::conflict(format!("{} {why}", shown(name, path))));
@@ -81,10 +99,9 @@ impl VolumeTable {
                 "is a database, and the live {path}{suffix} would damage another version of it: name their directory instead"
             ));
         }
-        let mounts = file::read_text("/proc/self/mountinfo").map_err(io("read", "the mount table"))?;
         let mount_of =
             |path: &Path| binds::mounted_at(&mounts, &path.to_string_lossy()).map(|mount| mount.point);
-        let is_exposed = is_folder && mount_of(&top).as_deref() == Some(&*text);
+        let is_exposed = is_outside && mount_of(&top).as_deref() == Some(&*text);
         let below = format!("{}/", live.to_string_lossy().replace(' ', "\\040"));
         let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
         if points.any(|point| point.starts_with(&below))
@@ -95,7 +112,7 @@ impl VolumeTable {
                 "has another file system mounted in it: unmount that, or restore beside it with --as",
             );
         }
-        let shelf = match (is_folder, is_exposed) {
+        let shelf = match (is_outside, is_exposed) {
             (false, _) => self.notes_directory(),
             (true, true) => top.join(KEPT_DIRECTORY),
             (true, false) => top.with_file_name(KEPT_DIRECTORY),

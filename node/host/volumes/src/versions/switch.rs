@@ -118,7 +118,13 @@ impl Restoring {
                     || item.new.parent().is_some_and(Path::is_symlink)
             }
             None => {
+                // It was kept while the volume had a disk of its own.
+                let is_shelved = item
+                    .returning
+                    .as_ref()
+                    .is_some_and(|copy| copy.location.starts_with('/'));
                 !new.is_dir()
+                    || (is_shelved && device_of(&item.new) != device_of(table.directory()))
                     || (table.get(name).is_err()
                         && table.directory().join(name).read_dir().map_or_else(
                             |error| error.kind() != std::io::ErrorKind::NotFound,
@@ -135,7 +141,7 @@ impl Restoring {
         let has_project = table
             .get(name)
             .is_ok_and(|old| old.labels.contains_key(PROJECT_FILES));
-        if has_project && item.spot.is_none() && item.new.join(TOP).symlink_metadata().is_err() {
+        if has_project && item.path.is_empty() && item.new.join(TOP).symlink_metadata().is_err() {
             return Err(Error::invalid(format!(
                 "it holds a project's folder as {TOP:?}, which the archive lacks: pack the folder with \
                  `tar -C FOLDER --transform 's,^\\.,{TOP},S' -cf FILE .`"

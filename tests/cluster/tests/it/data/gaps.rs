@@ -16,7 +16,7 @@ use std::process::Command;
 const LABELS: &str = "-l shoal.backup=store -l shoal.backup.schedule=off";
 
 /// Daemons inherit this thread's mount namespace.
-fn unshare_mounts() {
+pub(super) fn unshare_mounts() {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).expect("a mount namespace of its own");
     run_ok(Command::new("mount").args(["--make-rslave", "/"]));
 }

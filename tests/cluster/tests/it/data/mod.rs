@@ -5,6 +5,7 @@ mod disks;
 mod dumps;
 mod gaps;
 mod history;
+mod hosts;
 mod listing;
 mod membership;
 mod mishaps;
