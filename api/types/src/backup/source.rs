@@ -54,6 +54,9 @@ pub struct Source {
     /// `shoal backup run` has not finished with it, so a new leader backs it up.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub requested: bool,
+    /// The number of the last backup that was begun. A snapshot with a higher one shows that this record was reverted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub serial: Option<u64>,
 }
 
 /// Begins the repository of a source that awaits approval, which is never created. An earlier release would drop a field for

@@ -15,7 +15,7 @@ use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same, share_repository};
 use shoal_node_core_backup::target::repository;
 use shoal_node_core_backup::wanted::Wanted;
-use shoal_node_core_backup::{approval, runs, timing};
+use shoal_node_core_backup::{approval, runs, serials, timing};
 use shoal_node_core_cluster::keys::Key;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::time::{Duration, Instant};
@@ -221,15 +221,14 @@ impl Scheduler {
             repository.may_init = reset;
             return Ok((repository, BackupJob::default()));
         }
-        let job = wanted.job(source)?;
+        let mut job = wanted.job(source)?;
         let mut repository = self.keys_for(&source.subject.node_id, target, Key::Backup(source))?;
         repository.may_init = reset
             || !catalog
                 .iter()
                 .any(|other| share_repository(other, source) && other.last.is_some());
-        if !reset && records::is_unverifiable(source) {
-            records::check_history(source, &self.list(target, source).await?.0)?;
-        }
+        let serial = Box::pin(self.extend_series(target, source, reset)).await?;
+        job.tags.push(serials::tag(serial));
         Ok((repository, job))
     }
 

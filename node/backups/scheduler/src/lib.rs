@@ -42,6 +42,7 @@ use tokio::sync::{Mutex, RwLock};
 pub struct Scheduler {
     swarm: Swarm,
     jobs: Jobs,
+    started: Timestamp,
     turns: turns::Turns,
     restores: restore::Restores,
     /// Held while sources are added or removed, so that an outdated view undoes nothing.
@@ -59,6 +60,7 @@ impl Scheduler {
         Self {
             swarm,
             jobs,
+            started: now(),
             turns: turns::Turns::default(),
             restores: restore::Restores::default(),
             cataloging: Arc::default(),

@@ -9,11 +9,11 @@ use crate::{Scheduler, now};
 use futures_util::future::join_all;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::backup::{
-    FailureKind, Job, JobReport, Operation, PauseReason, Repository, Source, SourceKind,
+    FailureKind, Job, JobError, JobReport, Operation, PauseReason, Repository, Source, SourceKind,
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same};
-use shoal_node_core_backup::{history, retention, runs};
+use shoal_node_core_backup::{history, retention, runs, serials};
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -147,6 +147,54 @@ impl Scheduler {
             self.update(source, is_same, record).await?;
         }
         Ok(())
+    }
+
+    /// Stores the number of the source's next backup. Without `reset`, refuses to supersede snapshots of other or newer data.
+    pub(crate) async fn extend_series(
+        &self,
+        target: &BackupTarget,
+        source: &Source,
+        reset: bool,
+    ) -> Result<u64, JobError> {
+        let (is_unverifiable, mut all) = (!reset && records::is_unverifiable(source), Vec::new());
+        if is_unverifiable || serials::is_check_due(source, self.started, now()) {
+            match self.list(target, source).await {
+                // A reset creates a repository that is gone.
+                Err(error) if reset && error.kind == FailureKind::Damaged => {}
+                listed => all = listed?.0,
+            }
+        }
+        if is_unverifiable {
+            records::check_history(source, &all)?;
+        }
+        if let Some(unknown) = serials::unknown(source, &all).filter(|_| !reset) {
+            let names = records::contents(&source.subject).cloned().collect();
+            let found = self.query(source, Operation::Identify { names }).await;
+            if !found.is_some_and(|found| serials::is_data_ahead(source, &found)) {
+                return Err(serials::refusal(unknown));
+            }
+        }
+        let serial = serials::next(source, &all);
+        let record = |stored: &mut Source| {
+            stored.serial = Some(serial);
+            history::mark_changed(stored);
+        };
+        let stored = self.update(source, is_same, record).await;
+        stored.map_err(|error| JobError::new(FailureKind::Node, error.message))?;
+        Ok(serial)
+    }
+
+    /// Lets the sources of a recovered or cloned server continue after the snapshots of the original.
+    pub(crate) async fn take_over_series(&self, target: &str) -> Result<()> {
+        let apply = |all: &mut Vec<BackupSource>| {
+            for BackupSource { source, .. } in all {
+                if source.target == target && source.serial.take().is_some() {
+                    history::mark_changed(source);
+                }
+            }
+            Ok(())
+        };
+        self.swarm.change(&apply).await
     }
 
     /// Runs a job that needs no repository on the source's node.

@@ -215,6 +215,11 @@ impl Scheduler {
         if names.is_empty() {
             return Err(name.map_or_else(no_targets, no_target));
         }
+        for name in &names {
+            if !paused && !matches!(self.target(name).await?.paused, None | Some(PauseReason::User)) {
+                self.take_over_series(name).await?;
+            }
+        }
         let apply = |all: &mut Vec<BackupTarget>| {
             for target in all.iter_mut().filter(|target| names.contains(&target.name)) {
                 target.paused = paused.then(|| target.paused.unwrap_or(PauseReason::User));

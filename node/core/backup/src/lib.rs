@@ -16,6 +16,7 @@ pub mod restoring;
 pub mod retention;
 pub mod runs;
 pub mod scope;
+pub mod serials;
 pub mod services;
 pub mod sets;
 pub mod target;

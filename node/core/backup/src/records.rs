@@ -140,6 +140,7 @@ pub fn recovered(source: Source) -> Source {
         failure: None,
         retention_failure: None,
         requested: false,
+        serial: None,
         ..source
     }
 }
@@ -337,6 +338,7 @@ pub fn restored(source: &mut Source, report: &JobReport, latest: Option<&StoredS
         latest.filter(|latest| source.last.as_ref().is_none_or(|last| last.snapshot != latest.id))
     {
         source.last = Some(backup_of(latest));
+        source.serial = None;
     }
 }
 

@@ -4,6 +4,7 @@
 //! all backups.
 
 use crate::history::keep_of;
+use crate::serials;
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use shoal_api_types::backup::{HeldPolicy, PauseReason, REPAIRED_TAG, Source, StoredSnapshot};
@@ -133,7 +134,9 @@ pub fn choose<'a>(
         let newest = good(source, all).max_by_key(|snapshot| snapshot.time);
         // Unless another cluster may have written since, the recorded one is the latest, whatever the clocks said.
         let is_current = !source.awaits_restore && matches!(target.paused, None | Some(PauseReason::User));
-        let recorded = last_good(source, all).filter(|_| is_current);
+        let recorded = serials::unknown(source, all)
+            .or(last_good(source, all))
+            .filter(|_| is_current);
         return recorded.or(newest).ok_or_else(|| format!("{name} has no backup"));
     }
     let mut found = good(source, all).filter(|snapshot| snapshot.id.starts_with(id));

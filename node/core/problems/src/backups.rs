@@ -328,7 +328,9 @@ fn cause(kind: FailureKind) -> &'static str {
         FailureKind::Damaged => "the repository is damaged or gone",
         FailureKind::Dump => "the dump command failed",
         FailureKind::Point => "no consistent point of the volumes could be taken",
-        FailureKind::Discontinued => "a volume or folder is missing, was recreated or has lost its disk",
+        FailureKind::Discontinued => {
+            "a volume or folder is missing or outdated, was recreated or has lost its disk"
+        }
         FailureKind::NotEmpty | FailureKind::Other => "an error occurred",
     }
 }

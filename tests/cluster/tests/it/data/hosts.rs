@@ -64,3 +64,42 @@ fn a_volume_on_its_own_disk_is_restored_there() {
         ok(host, &format!("rm -f {name}-db"));
     }
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_reverted_server_supersedes_none_of_its_later_snapshots() {
+    let mut world = World::new();
+    let mut host = single_host(&mut world);
+    add_default_target(&host, &world);
+    let names = ["restored", "accepted"];
+    for name in names {
+        ok(
+            &host,
+            &format!("create --name {name} -v {name}:/d {IMAGE} sleep 999"),
+        );
+    }
+    for (day, change) in [
+        ("monday", "cp -ax data image"),
+        ("friday", "mv data lost; mv image data"),
+    ] {
+        for name in names {
+            script(&host, &format!("echo {day} >data/volumes/{name}/_data/f"));
+        }
+        shoal(&host, "backup run", 0, &[]);
+        host.stop();
+        script(&host, change);
+        host.start();
+    }
+    for name in names {
+        shoal(&host, &format!("backup run {name}"), 1, &["a later backup"]);
+    }
+    shoal(&host, "status", 1, &["shoal data restore restored"]);
+    shoal(&host, "data restore restored", 0, &[]);
+    script(&host, "grep friday data/volumes/restored/_data/f");
+    shoal(&host, "backup run --reset accepted", 0, &[]);
+    host.stop();
+    host.start();
+    shoal(&host, "backup run", 0, &[]);
+    shoal(&host, "data restore accepted", 0, &[]);
+    script(&host, "grep monday data/volumes/accepted/_data/f");
+}

@@ -1,0 +1,60 @@
+//! Finds a server that has returned to an earlier image with its records, so that only the target knows of its later backups.
+//!
+//! Each backup gets a number, which is stored before it begins. So neither an interrupted backup nor a wrong clock looks like a revert.
+
+use crate::retention;
+use shoal_api_types::Timestamp;
+use shoal_api_types::backup::{FailureKind, JobError, JobReport, Source, StoredSnapshot};
+
+const TAG: &str = "serial=";
+/// A backup that follows another within this time, in the same daemon, skips the comparison.
+const TRUSTED_SECONDS: i64 = 600;
+
+pub fn tag(serial: u64) -> String {
+    format!("{TAG}{serial}")
+}
+
+fn of(snapshot: &StoredSnapshot) -> Option<u64> {
+    snapshot
+        .tags
+        .iter()
+        .find_map(|tag| tag.strip_prefix(TAG)?.parse().ok())
+}
+
+pub fn next(source: &Source, all: &[StoredSnapshot]) -> u64 {
+    let highest = retention::good(source, all)
+        .filter_map(of)
+        .chain(source.serial)
+        .max();
+    highest.unwrap_or(0).saturating_add(1)
+}
+
+/// Whether the next backup has to list the snapshots first. `started` is the daemon's start.
+pub fn is_check_due(source: &Source, started: Timestamp, now: Timestamp) -> bool {
+    let is_recent = |time: Timestamp| time > started && now.seconds - time.seconds < TRUSTED_SECONDS;
+    source.serial.is_none() || !source.last.as_ref().is_some_and(|last| is_recent(last.time))
+}
+
+/// The newest snapshot that the record has not begun.
+pub fn unknown<'a>(source: &Source, all: &'a [StoredSnapshot]) -> Option<&'a StoredSnapshot> {
+    let newest = retention::good(source, all).max_by_key(|snapshot| of(snapshot))?;
+    (of(newest)? > source.serial?).then_some(newest)
+}
+
+/// Whether all the data has had backups since the recorded one, as on a worker whose manager alone was reverted.
+pub fn is_data_ahead(source: &Source, found: &JobReport) -> bool {
+    let recorded = source.required_counts();
+    !recorded.is_empty()
+        && recorded
+            .iter()
+            .all(|(name, count)| found.counts.get(name).is_some_and(|own| count.is_behind(own)))
+}
+
+pub fn refusal(unknown: &StoredSnapshot) -> JobError {
+    let why = format!(
+        "the target has a later backup of it, snapshot {:.8} of {}, as if this server was reverted to an earlier image",
+        unknown.id,
+        Timestamp::from_unix(unknown.time.seconds, 0)
+    );
+    JobError::new(FailureKind::Discontinued, why)
+}
