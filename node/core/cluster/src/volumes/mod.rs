@@ -11,6 +11,7 @@ mod copies;
 mod guard;
 mod inputs;
 mod names;
+mod pins;
 mod placement;
 mod plan;
 pub mod records;

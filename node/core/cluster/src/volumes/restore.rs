@@ -2,9 +2,10 @@
 
 use super::placement::is_ruled_out;
 use super::records::{self, changed};
-use super::{Replica, prototypes};
+use super::{Replica, is_system_path, pins, prototypes};
 use crate::task::{is_lost, is_on_lost_node, occupies};
 use shoal_api_types::backup::Subject;
+use shoal_api_types::event::STACK;
 use shoal_node_core_host::data::host_path;
 use shoal_raft_objects::{CopyState, Node, NodeId, Task, Volume, VolumeUser, Write};
 use shoal_raft_store::State;
@@ -26,9 +27,11 @@ pub struct Restore<'a> {
 impl<'a> Restore<'a> {
     pub fn new(state: &'a State, subject: &'a Subject, volumes: &'a [String]) -> Self {
         let task = |name: &String| {
-            let mut task = prototypes(state, &state.service_named(name)?.spec)
-                .into_iter()
-                .next()?;
+            let service = state.service_named(name)?;
+            let mut task = prototypes(state, &service.spec).into_iter().next()?;
+            if let Some(lost) = pins::lost_node(state, service).filter(|_| has_folder(volumes)) {
+                pins::replace(Arc::make_mut(&mut task.spec), &lost, None);
+            }
             if *name == subject.owner {
                 task.slot = subject.slot;
             }
@@ -198,8 +201,27 @@ impl<'a> Restore<'a> {
             .into_iter()
             .filter_map(|record| records::store(state, record))
             .chain(followers)
+            .chain(self.moved_pins(node))
             .chain(crate::standby::follow_restore(state, self.volumes, node))
             .collect())
+    }
+
+    /// Those of the members, and of the stack's services that needed no other files of a removed node.
+    fn moved_pins(&self, node: &NodeId) -> Vec<Write> {
+        let moved = self.state.services().iter().filter_map(|service| {
+            let (lost, spec) = (pins::lost_node(self.state, service)?, &service.spec);
+            let mut paths = spec.task_template.mounts().filter_map(host_path);
+            let follows = match self.subject.members.contains(&spec.name) {
+                true => has_folder(self.volumes),
+                false => {
+                    spec.labels.get(STACK) == Some(&self.subject.stack)
+                        && self.state.node(&lost).is_none()
+                        && paths.all(|path| is_system_path(path) || self.covers(path))
+                }
+            };
+            follows.then(|| pins::transfer(service, &lost, node))
+        });
+        moved.collect()
     }
 
     /// Whether it is restored, also as a part of a folder.
@@ -305,6 +327,10 @@ impl<'a> Restore<'a> {
         self.subject.members.iter().any(|member| member == service)
             && (slot == self.subject.slot || self.members.iter().any(is_group))
     }
+}
+
+fn has_folder(names: &[String]) -> bool {
+    names.iter().any(|name| name.starts_with('/'))
 }
 
 fn is_live(copy: &Volume) -> bool {

@@ -3,12 +3,13 @@
 use super::gaps::unshare_mounts;
 use super::mishaps::script;
 use super::owners::add_default_target;
-use super::shoal;
+use super::{DEPLOY, Project, empty_host, shoal};
 use crate::across_nodes::{ok, sh};
 use crate::conditions::Mounted;
+use crate::released::commands::await_exec;
 use crate::scheduled_backups::single_host;
-use shoal_tests_cluster::IMAGE;
-use shoal_tests_harness::World;
+use shoal_tests_cluster::{Cluster, IMAGE};
+use shoal_tests_harness::{Host, Tool, World};
 
 #[test]
 #[ignore = "slow: tests/run long data"]
@@ -102,4 +103,49 @@ fn a_reverted_server_supersedes_none_of_its_later_snapshots() {
     shoal(&host, "backup run", 0, &[]);
     shoal(&host, "data restore accepted", 0, &[]);
     script(&host, "grep monday data/volumes/accepted/_data/f");
+}
+
+const BLOG: &str = r#"
+services:
+  db: {image: IMAGE, command: sleep 999, stop_signal: SIGKILL, volumes: ["./data:/d"]}
+  web: {image: IMAGE, command: sleep 999, stop_signal: SIGKILL, depends_on: [db]}
+"#;
+
+/// Backs the cluster's only host up, loses it, and recovers the state on a new one.
+fn replace_host(c: &mut Cluster) -> Host {
+    let old = &mut c.hosts[0];
+    sh(old, "exec blog_db.1", "echo rows >/d/f");
+    add_default_target(old, &c.world);
+    shoal(old, "backup run", 0, &[]);
+    old.crash();
+    // Test hosts share one file system.
+    script(old, "rm -rf projects/blog/data");
+    let new = empty_host(&mut c.world, "new");
+    shoal(
+        &new,
+        &format!("backup recover --key-file key {}/store", c.world.dir().display()),
+        0,
+        &[],
+    );
+    new
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_project_that_became_a_stack_in_place_is_recovered() {
+    for restore in ["backup restore --all", "data restore blog"] {
+        let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
+        let file = BLOG.replace("depends_on: [db]", "ports: ['127.0.0.1:3000:3000']");
+        let project = Project::new(&c.hosts[0], "blog", &file);
+        project.docker("compose up -d");
+        project.docker("exec blog-db-1 touch /d/f");
+        project.docker("compose down");
+        project.expect(DEPLOY, 0, &["is used in place"]);
+        let new = &replace_host(&mut c);
+        shoal(new, restore, 0, &[]);
+        await_exec(new, "blog_db.1", "cat /d/f", "rows");
+        await_exec(new, "blog_web.1", "echo up", "up");
+        Project::new(new, "blog", &file).expect(DEPLOY, 0, &[]);
+        await_exec(new, "blog_db.1", "cat /d/f", "rows");
+    }
 }

@@ -1,0 +1,43 @@
+//! A deploy pins a service to a node's id for a folder that it uses in place, or for a loopback port. No other host ever has that
+//! id, so the pin follows the data when a restore replaces the node.
+
+use crate::task::is_lost;
+use shoal_api_types::labels::ServiceOptions;
+use shoal_raft_objects::{NodeId, Service, TaskSpec, Write};
+use shoal_raft_store::State;
+
+const PIN: &str = "node.id==";
+
+/// The node to which a deployed service is pinned, if that is down or removed.
+pub(super) fn lost_node(state: &State, service: &Service) -> Option<NodeId> {
+    let rules = &service.spec.task_template.placement.as_ref()?.constraints;
+    let id = NodeId::from(rules.iter().find_map(|rule| rule.strip_prefix(PIN))?);
+    (ServiceOptions::of(&service.spec.labels).compose && is_lost(state.node(&id).map(|node| &**node)))
+        .then_some(id)
+}
+
+/// Without `to`, removes the pin.
+pub(super) fn replace(spec: &mut TaskSpec, from: &NodeId, to: Option<&NodeId>) {
+    if let Some(placement) = &mut spec.placement
+        && let Some(index) = placement
+            .constraints
+            .iter()
+            .position(|rule| *rule == format!("{PIN}{from}"))
+    {
+        placement
+            .constraints
+            .splice(index..=index, to.map(|to| format!("{PIN}{to}")));
+    }
+}
+
+/// A rollback must not bring the old pin back.
+pub(super) fn transfer(service: &Service, from: &NodeId, to: &NodeId) -> Write {
+    let mut service = service.clone();
+    for spec in service.previous_spec.iter_mut().chain([&mut service.spec]) {
+        replace(&mut spec.task_template, from, Some(to));
+    }
+    Write::Update {
+        touched: service.meta.touched,
+        object: service.into(),
+    }
+}
