@@ -149,3 +149,18 @@ fn a_project_that_became_a_stack_in_place_is_recovered() {
         await_exec(new, "blog_db.1", "cat /d/f", "rows");
     }
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn an_earlier_rollback_holds_no_service_after_a_recovery() {
+    let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let project = Project::new(&c.hosts[0], "blog", BLOG);
+    project.expect(DEPLOY, 0, &[]);
+    project.edit("compose.yaml", "db: {", "db: {environment: [VERSION=2], ");
+    project.expect(DEPLOY, 0, &[]);
+    project.expect("rollback", 0, &[]);
+    let new = &replace_host(&mut c);
+    shoal(new, "backup restore --all", 0, &[]);
+    await_exec(new, "blog_db.1", "cat /d/f", "rows");
+    await_exec(new, "blog_web.1", "echo up", "up");
+}

@@ -83,7 +83,10 @@ fn judge(state: &State, dependent: &Service, edge: &Edge<'_>) -> DependencyStatu
     };
     if cron::is_scheduled(&service.spec) && edge.condition != Condition::Completed {
         verdict(Met, "")
-    } else if has_left_release(service, dependent) && is_unreleased(state, dependent) {
+    } else if has_left_release(service, dependent)
+        && is_unreleased(state, dependent)
+        && !is_recovered(state, service, dependent)
+    {
         verdict(Failed, "it was rolled back")
     } else if service.stopped && !service.spec.mode.is_job() {
         verdict(Waiting, "it is stopped: `shoal service start` starts it")
@@ -115,6 +118,22 @@ fn has_left_release(service: &Service, dependent: &Service) -> bool {
         && is_rolled_back(service)
         && !is_rolled_back(dependent)
         && dependent.runs.is_empty()
+}
+
+/// Whether the rollback was in the cluster from which this one was recovered, and did not hold `dependent` there. That then lacks
+/// tasks only because a recovery drops them.
+fn is_recovered(state: &State, service: &Service, dependent: &Service) -> bool {
+    let rolled_back_at = match service.spec.mode.is_job() {
+        true => service.last_execution,
+        false => service
+            .update_status
+            .as_ref()
+            .and_then(|status| status.started_at),
+    };
+    let times = rolled_back_at.zip(state.cluster());
+    !dependent.spec.mode.is_job()
+        && !update::is_paused(dependent)
+        && times.is_some_and(|(at, cluster)| at < cluster.meta.created_at)
 }
 
 fn judge_job(state: &State, job: &Service, condition: Condition) -> DependencyStatus {
