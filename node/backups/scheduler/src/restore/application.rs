@@ -15,8 +15,8 @@ use shoal_api_types::swarm::PromoteRequest;
 use shoal_node_core_backup::dumps;
 use shoal_node_core_cluster::volumes::restore::{Restore, lost};
 use shoal_node_core_cluster::volumes::restore_hold;
-use shoal_raft_objects::Service;
 use shoal_raft_objects::standby::Phase;
+use shoal_raft_objects::{Service, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -25,6 +25,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const START_TIMEOUT: Duration = Duration::from_secs(300);
+/// A database that rejects its files runs for a moment first.
+const STABLE_TIME: Duration = Duration::from_secs(2);
+/// The wait ends early once each service that is still starting has failed so often.
+const FAILURES_MAX: usize = 3;
 
 pub(super) fn services_of(state: &State, stack: &str) -> Vec<Arc<Service>> {
     let is_own = |service: &&Arc<Service>| service.spec.labels.get(STACK).is_some_and(|own| own == stack);
@@ -363,7 +367,12 @@ impl Scheduler {
         progress: &Progress,
     ) -> Result<()> {
         let (deadline, mut is_reported) = (Instant::now() + START_TIMEOUT, false);
-        while outcome.not_started.is_empty() {
+        let mut have_run = BTreeSet::new();
+        let (mut began, mut stable_at) = (
+            self.state()?.unwrap_or_default().applied(),
+            Instant::now() + STABLE_TIME,
+        );
+        while outcome.not_started.is_empty() && !outcome.started.is_empty() {
             let state = self.state()?.unwrap_or_default();
             let is_starting = |name: &&String| {
                 state
@@ -371,9 +380,28 @@ impl Scheduler {
                     .is_some_and(|service| restore_hold::is_starting(&state, service))
             };
             let starting: Vec<String> = outcome.started.iter().filter(is_starting).cloned().collect();
+            // Earlier failures may have been for lack of the service that has just started.
+            for name in outcome.started.iter().filter(|name| !starting.contains(name)) {
+                if have_run.insert(name.clone()) {
+                    began = state.applied();
+                }
+            }
+            let keeps_failing = |name: &String| {
+                let service = state.service_named(name).into_iter();
+                let tasks = service.flat_map(|service| state.tasks_of_service(&service.id));
+                let failed =
+                    tasks.filter(|task| task.status.state == TaskState::Failed && task.meta.version > began);
+                // The replicas of one service may each fail once while their database starts.
+                let slots = Vec::from_iter(failed.map(|task| (task.slot, &task.node_id)));
+                slots
+                    .iter()
+                    .any(|slot| slots.iter().filter(|other| *other == slot).count() >= FAILURES_MAX)
+            };
             if starting.is_empty() {
-                break;
-            } else if Instant::now() > deadline {
+                if Instant::now() >= stable_at {
+                    break;
+                }
+            } else if Instant::now() > deadline || starting.iter().all(keeps_failing) {
                 let late = starting.iter().map(|name| {
                     format!(
                         "{name} has not started with the restored data: see `shoal service explain {name}`"
@@ -382,6 +410,9 @@ impl Scheduler {
                 outcome.not_started.extend(late);
             } else if !std::mem::replace(&mut is_reported, true) {
                 progress.report(name, format!("starting {}", starting.join(", ")));
+            }
+            if !starting.is_empty() {
+                stable_at = Instant::now() + STABLE_TIME;
             }
             sleep(POLL_INTERVAL).await;
         }

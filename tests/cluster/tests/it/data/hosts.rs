@@ -164,3 +164,23 @@ fn an_earlier_rollback_holds_no_service_after_a_recovery() {
     await_exec(new, "blog_db.1", "cat /d/f", "rows");
     await_exec(new, "blog_web.1", "echo up", "up");
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_restore_fails_if_the_service_rejects_the_data() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    add_default_target(host, &c.world);
+    let create = format!(
+        "service create --no-resolve-image --name db --restart-delay 300ms --stop-signal KILL --mount src=data,dst=/d {IMAGE}"
+    );
+    sh(
+        host,
+        &create,
+        "[ -e /d/old-format ] || exec sleep 999; sleep 0.5; false",
+    );
+    ok(host, "exec db.1 touch /d/old-format");
+    shoal(host, "backup run db", 0, &[]);
+    ok(host, "exec db.1 mv /d/old-format /d/new-format");
+    shoal(host, "data restore db", 1, &["db has not started", "To go back"]);
+}
