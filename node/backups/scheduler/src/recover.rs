@@ -48,9 +48,19 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
         warnings.push(UNTRUSTED.into());
     }
     let stored = swarm.stored::<BackupTarget>().await?;
-    target.append_only = stored
+    let lost = state
+        .other_targets
         .iter()
-        .any(|old| old.name == target.name && old.append_only);
+        .filter(|name| stored.iter().all(|known| known.name != **name));
+    warnings.extend(lost.map(|name| {
+        format!(
+            "the target {name} is not recovered: add it again with `shoal backup target add` and its own key"
+        )
+    }));
+    target.append_only = state.append_only
+        || stored
+            .iter()
+            .any(|old| old.name == target.name && old.append_only);
     (target.default, target.policy) = (state.default.is_some(), state.default.unwrap_or_default());
     scheduler.adopt_target(target, state.sources).await?;
     let sources = scheduler.stored_sources().await?.into_iter();

@@ -19,6 +19,9 @@ pub(super) struct Catalog {
     pub target: String,
     /// Set for a default target. A single host has no other record of it.
     pub default: Option<Policy>,
+    pub append_only: bool,
+    /// The names of the other targets, which a single host does not recover.
+    pub other_targets: Vec<String>,
     pub has_swarm: bool,
     pub sources: Vec<Source>,
     /// Also those that could not be saved.

@@ -21,6 +21,8 @@ pub struct SavedState {
     pub target: String,
     /// Its policy, if it was a default target.
     pub default: Option<shoal_api_types::backup::Policy>,
+    pub append_only: bool,
+    pub other_targets: Vec<String>,
     pub time: Timestamp,
     pub has_swarm: bool,
     pub sources: Vec<Source>,
@@ -61,6 +63,8 @@ impl Jobs {
         Ok(SavedState {
             target: catalog.target,
             default: catalog.default,
+            append_only: catalog.append_only,
+            other_targets: catalog.other_targets,
             time: state.time,
             has_swarm: catalog.has_swarm,
             sources: catalog.sources,

@@ -81,6 +81,12 @@ impl Jobs {
         let default = targets.iter().find(|own| own.name == target && own.default);
         let catalog = Catalog {
             default: default.map(|own| own.policy.clone()),
+            append_only: targets.iter().any(|own| own.name == target && own.append_only),
+            other_targets: targets
+                .iter()
+                .map(|other| other.name.clone())
+                .filter(|name| name != target)
+                .collect(),
             target: target.to_owned(),
             has_swarm,
             sources,

@@ -184,3 +184,27 @@ fn a_restore_fails_if_the_service_rejects_the_data() {
     ok(host, "exec db.1 mv /d/old-format /d/new-format");
     shoal(host, "data restore db", 1, &["db has not started", "To go back"]);
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_recovered_host_stays_append_only_and_names_other_targets() {
+    let mut world = World::new();
+    let (old, new) = (&single_host(&mut world), &single_host(&mut world));
+    let target = |name: &str| format!("--key-file key {}/{name}", world.dir().display());
+    for name in ["safe", "nas"] {
+        shoal(
+            old,
+            &format!("backup target add --append-only {name} {}", target(name)),
+            0,
+            &[],
+        );
+    }
+    shoal(old, "backup run", 0, &[]);
+    shoal(
+        new,
+        &format!("backup recover {}", target("safe")),
+        0,
+        &["target nas is not recovered"],
+    );
+    shoal(new, "backup target ls --format {{.AppendOnly}}", 0, &["true"]);
+}
