@@ -156,6 +156,7 @@ impl Scheduler {
         source: &Source,
         reset: bool,
     ) -> Result<u64, JobError> {
+        let of_store = |error: Error| JobError::new(FailureKind::Node, error.message);
         let (is_unverifiable, mut all) = (!reset && records::is_unverifiable(source), Vec::new());
         if is_unverifiable || serials::is_check_due(source, self.started, now()) {
             match self.list(target, source).await {
@@ -170,7 +171,8 @@ impl Scheduler {
         if let Some(unknown) = serials::unknown(source, &all).filter(|_| !reset) {
             let names = records::contents(&source.subject).cloned().collect();
             let found = self.query(source, Operation::Identify { names }).await;
-            if !found.is_some_and(|found| serials::is_data_ahead(source, &found)) {
+            let sources = self.stored_sources().await.map_err(of_store)?;
+            if !found.is_some_and(|found| serials::is_data_ahead(source, &sources, &found)) {
                 return Err(serials::refusal(unknown));
             }
         }
@@ -179,8 +181,7 @@ impl Scheduler {
             stored.serial = Some(serial);
             history::mark_changed(stored);
         };
-        let stored = self.update(source, is_same, record).await;
-        stored.map_err(|error| JobError::new(FailureKind::Node, error.message))?;
+        self.update(source, is_same, record).await.map_err(of_store)?;
         Ok(serial)
     }
 

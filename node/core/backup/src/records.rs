@@ -331,6 +331,9 @@ pub fn identities(report: &JobReport) -> BTreeMap<String, String> {
 pub fn restored(source: &mut Source, report: &JobReport, latest: Option<&StoredSnapshot>) {
     source.awaits_restore = false;
     source.identities.extend(identities(report));
+    if source.serial.take().is_some() {
+        history::mark_changed(source);
+    }
     source
         .failure
         .take_if(|failure| matches!(failure.kind, FailureKind::Discontinued | FailureKind::Node));
@@ -338,7 +341,6 @@ pub fn restored(source: &mut Source, report: &JobReport, latest: Option<&StoredS
         latest.filter(|latest| source.last.as_ref().is_none_or(|last| last.snapshot != latest.id))
     {
         source.last = Some(backup_of(latest));
-        source.serial = None;
     }
 }
 

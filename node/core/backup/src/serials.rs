@@ -41,13 +41,20 @@ pub fn unknown<'a>(source: &Source, all: &'a [StoredSnapshot]) -> Option<&'a Sto
     (of(newest)? > source.serial?).then_some(newest)
 }
 
-/// Whether all the data has had backups since the recorded one, as on a worker whose manager alone was reverted.
-pub fn is_data_ahead(source: &Source, found: &JobReport) -> bool {
+/// Whether all the data has had backups since the recorded ones, as on a worker whose manager alone was reverted. The backups to
+/// every target raise its count, so `all` sources are compared.
+pub fn is_data_ahead(source: &Source, all: &[Source], found: &JobReport) -> bool {
     let recorded = source.required_counts();
     !recorded.is_empty()
-        && recorded
-            .iter()
-            .all(|(name, count)| found.counts.get(name).is_some_and(|own| count.is_behind(own)))
+        && recorded.iter().all(|(name, count)| {
+            let mut known = all
+                .iter()
+                .filter_map(|other| other.last.as_ref()?.counts.get(name));
+            found.counts.get(name).is_some_and(|own| {
+                count.is_behind(own)
+                    && known.all(|other| other.created_at != own.created_at || other.is_behind(own))
+            })
+        })
 }
 
 pub fn refusal(unknown: &StoredSnapshot) -> JobError {

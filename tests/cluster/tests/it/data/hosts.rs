@@ -72,6 +72,8 @@ fn a_reverted_server_supersedes_none_of_its_later_snapshots() {
     let mut world = World::new();
     let mut host = single_host(&mut world);
     add_default_target(&host, &world);
+    let second = format!("--schedule off --key-file key nas {}/nas", world.dir().display());
+    shoal(&host, &format!("backup target add --default {second}"), 0, &[]);
     let names = ["restored", "accepted"];
     for name in names {
         ok(
