@@ -285,9 +285,13 @@ impl Agent {
         self.shared.executor.leaving().await;
         self.say_goodbye().await;
         let mut ids = self.worker.ids();
+        let tasks: Vec<_> = ids.iter().filter_map(|id| self.worker.task(id)).collect();
         self.stop().await;
         // A container that is still being created is not listed yet.
         self.shared.changes.wait().await;
+        // Without permits, so that the grace periods run side by side. The removal kills what could not be stopped.
+        let stops = tasks.iter().map(|task| self.shared.executor.shutdown(task));
+        futures_util::future::join_all(stops).await;
         match self.shared.executor.tasks().await {
             Ok(present) => ids.extend(present),
             Err(error) => tracing::warn!(%error, "could not list the containers of tasks"),

@@ -228,7 +228,7 @@ pub trait Executor: Send + Sync + 'static {
     /// runs afterwards. A container that does not exist is stopped.
     async fn shutdown(&self, task: &Task) -> Result<(), TaskError>;
 
-    /// Deletes the container and what belongs to it alone. Stops it first if it runs.
+    /// Deletes the container and what belongs to it alone. Kills it first if it runs.
     async fn remove(&self, task: &TaskId) -> Result<(), TaskError>;
 
     /// Tasks of which this host has containers, running or not, whether or not the agent knows them.

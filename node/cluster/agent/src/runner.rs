@@ -217,14 +217,15 @@ impl Runner {
         if let (Act::Start, Some(lease)) = (act, self.lease.clone()) {
             self.unless_changed(act, lease.wait_fresh()).await?;
         }
-        // Before the permit too, which those tasks need.
+        // Before the permit too: those tasks need one, and a registry that stalls must delay no other task.
+        let mut image_id = None;
         if act == Act::Prepare {
             self.unless_changed(act, executor.await_others(&task)).await??;
+            image_id = self.unless_changed(act, executor.fetch(&task, &files)).await??;
         }
         let permit = self.permit(act).await?;
         match act {
             Act::Prepare => {
-                let image_id = self.unless_changed(act, executor.fetch(&task, &files)).await??;
                 let prepare = async move { executor.prepare(&task, image_id).await };
                 shared.uninterrupted(prepare).await?;
             }

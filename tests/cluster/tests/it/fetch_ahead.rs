@@ -124,3 +124,21 @@ fn restricted_workers_keep_the_image_before_their_turn() {
     update(&c, "--update-delay 0s");
     await_all(&c, "web", &new);
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn stalled_pulls_delay_no_other_task() {
+    let mut c = Cluster::form_with(1, 0, INSECURE);
+    let outside = c.world.host();
+    let (address, registry) = outside.within(|| Registry::default().serve_at(&outside.address));
+    let (_, open) = publish_stalling(&c, &registry);
+    let create = format!("service create -d --name slow --replicas 33 {address}/app:2 true");
+    ok(&c.hosts[0], &create);
+    eventually("all tasks wait for the image", SOON, || {
+        let tasks = c.tasks(0, "slow");
+        (tasks.iter().filter(|t| t.state.starts_with("Preparing")).count() == 33).then_some(())
+    });
+    c.sleepers(0, "other", 1, &[]);
+    ok(&c.hosts[0], "service rm slow");
+    open.store(true, Ordering::SeqCst);
+}

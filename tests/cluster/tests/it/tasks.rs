@@ -3,7 +3,8 @@
 #[path = "../../../conformance/tests/it/security_facts.rs"]
 mod facts;
 
-use shoal_tests_cluster::Cluster;
+use shoal_tests_cluster::{Cluster, IMAGE};
+use shoal_tests_harness::eventually;
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
@@ -61,4 +62,24 @@ fn names_and_labels_are_dockers() {
     assert_eq!(label("com.docker.swarm.task.id"), task.id);
     assert_eq!(label("com.docker.swarm.task.name"), format!("n.1.{}", task.id));
     assert_eq!(label("mine"), "1");
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn leaving_stops_tasks_with_their_signal_and_grace_period() {
+    let c = Cluster::form(1, 1);
+    let out = c.hosts[1].dir().join("out");
+    std::fs::create_dir(&out).expect("a directory");
+    let create = format!(
+        "service create -d --no-resolve-image --constraint node.role==worker --stop-signal USR1 \
+         --mount type=bind,src={},dst=/out {IMAGE}",
+        out.display()
+    );
+    let script = "trap 'sleep 1; touch /out/stopped; exit' USR1; touch /out/started; sleep 1000 & wait";
+    crate::across_nodes::sh(&c.hosts[0], &create, script);
+    eventually("the task runs", crate::mesh::LIMIT, || {
+        out.join("started").exists().then_some(())
+    });
+    c.hosts[1].docker_ok(&["swarm", "leave"]);
+    assert!(out.join("stopped").exists());
 }
