@@ -3,6 +3,7 @@
 use crate::attachments::Attachments;
 use crate::executor::Executor;
 use crate::ingress::{IngressFeed, IngressHost, IngressLink, send_reports};
+use crate::isolation::Isolation;
 use crate::leases::{LeaseRenewal, Leases};
 use crate::managers::{ClusterView, ManagerPeer, Managers};
 use crate::network_state::NetworkState;
@@ -107,6 +108,7 @@ impl Agent {
             secret_providers: SecretProviders::new(attachments),
             reporter: Reporter::default(),
             orders: Orders::default(),
+            isolation: Isolation::default(),
             networks: NetworkState::load(&config.state_dir),
             leases: Arc::new(Leases::new(move |deadlines| executor.renew_leases(deadlines))),
             permits: Arc::new(Semaphore::new(PERMITS)),
@@ -251,6 +253,20 @@ impl Agent {
     /// The leases of this node's tasks.
     pub fn leases(&self) -> Arc<Leases> {
         self.shared.leases.clone()
+    }
+
+    /// Says for each ended task why it does not restart without the managers.
+    pub fn waiting_tasks(&self) -> Vec<String> {
+        let waiting = self.shared.isolation.waiting();
+        waiting
+            .iter()
+            .map(|one| one.obstacle.describe(&one.task))
+            .collect()
+    }
+
+    /// Starts those of a service that only lack a user's confirmation.
+    pub async fn start_replicas(&self, service: &str) -> Result<(), String> {
+        self.shared.isolation.confirm(service).await
     }
 
     /// Asks for a new certificate now.

@@ -47,6 +47,9 @@ pub struct Exit {
     pub error: Option<String>,
     /// Its lease expired, or its node shut down or crashed.
     pub node_fault: bool,
+    /// It was still running when the wait began.
+    pub was_running: bool,
+    pub stopped_by_user: bool,
     pub container: ContainerStatus,
 }
 
@@ -88,7 +91,7 @@ pub struct LogOptions {
 /// done, and the answer is that it is done.
 ///
 /// Calls that wait or download (`fetch`, `await_*`, `wait`, `shutdown`) may be dropped at any point, and must leave
-/// nothing behind then. `prepare`, `start` and `remove` always run to their end, so they must not wait without a bound.
+/// nothing behind then. `prepare`, `start`, `restart` and `remove` always run to their end, so they must not wait without a bound.
 ///
 /// A task's container is named [`Task::name`] and carries Docker's labels (`com.docker.swarm.task.id`, `.task.name`,
 /// `.service.id`, `.service.name`, `.node.id`, `com.docker.swarm.task` = ``), by which it is found again.
@@ -200,6 +203,20 @@ pub trait Executor: Send + Sync + 'static {
         secrets_and_configs: &SecretsAndConfigs,
         deadline: Option<Duration>,
     ) -> Result<Started, TaskError>;
+
+    /// Whether the container of an ended task exists, and so do its networks.
+    async fn can_restart(&self, _task: &Task) -> bool {
+        false
+    }
+
+    /// Starts that container again. Not for a task with a lease.
+    async fn restart(
+        &self,
+        task: &Task,
+        secrets_and_configs: &SecretsAndConfigs,
+    ) -> Result<Started, TaskError> {
+        self.start(task, secrets_and_configs, None).await
+    }
 
     /// Moves the deadlines of tasks that are starting or running. Must not block.
     fn renew_leases(&self, _deadlines: &[(TaskId, Duration)]) {}

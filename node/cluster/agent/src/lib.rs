@@ -7,7 +7,7 @@
 //!           worker ── one runner per task ── reporter
 //!                       │ core/host::taskstep says what, [`Executor`] does it
 //! ```
-//! It never decides what should run where, never sees Raft or a database, and starts nothing on orders that are
+//! It never decides what should run where, never sees Raft or a database, and starts no new task on orders that are
 //! older than the cluster's patience: a node that was frozen or cut off asks for its complete set first. Containers
 //! are not its business either: [`Executor`] is this crate's own trait, implemented over the engine by `node/cluster/tasks`.
 //! `node/cluster/membership` starts and stops the agent.
@@ -19,6 +19,7 @@ mod executor;
 mod fetch_ahead;
 mod image_source;
 mod ingress;
+mod isolation;
 mod leases;
 pub mod link;
 mod logs;

@@ -59,6 +59,10 @@ impl Dialer {
         }
     }
 
+    pub(crate) fn isolated_after(&self) -> Duration {
+        self.search.timing().isolated_after()
+    }
+
     /// Ends the attempts under way, and forgets the failures.
     pub(crate) fn reset(&mut self) {
         *self = Self::new(Search::new(self.search.timing()));

@@ -6,8 +6,9 @@ use crate::executor::{Executor, TaskError};
 use journal::Journal;
 use parking_lot::Mutex;
 use shoal_node_core_network::overlay::{NetworkEntries, NetworkUpdate};
-use shoal_raft_objects::{NetworkEntry, NodeId};
-use std::collections::BTreeMap;
+use shoal_raft_objects::network_entry::EndpointEntry;
+use shoal_raft_objects::{NetworkEntry, NodeId, TaskId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +44,8 @@ enum Pending {
 /// Shared by the session, which receives the entries, and the loop that applies them.
 pub(crate) struct NetworkState {
     heard: Mutex<Heard>,
+    /// The keys of this node's tasks that must get no requests, whatever the managers last said.
+    down: Mutex<BTreeSet<String>>,
     changed: Notify,
     applied: watch::Sender<u64>,
     /// Keeps the entries on disk, so that a restarted daemon answers names before it hears from a manager.
@@ -54,6 +57,7 @@ impl NetworkState {
     pub fn load(dir: &Path) -> Self {
         Self {
             heard: Mutex::default(),
+            down: Mutex::default(),
             changed: Notify::new(),
             applied: watch::Sender::new(0),
             journal: Arc::new(Mutex::new(Journal::open(dir))),
@@ -85,6 +89,23 @@ impl NetworkState {
         self.changed.notify_one();
     }
 
+    /// Takes one of this node's tasks out of its balancer and names, or puts it back.
+    pub fn set_down(&self, task: &TaskId, is_down: bool) {
+        let endpoint = EndpointEntry {
+            task: task.clone(),
+            ..EndpointEntry::default()
+        };
+        let (key, mut down) = (NetworkEntry::Endpoint(endpoint).key(), self.down.lock());
+        let is_changed = if is_down {
+            down.insert(key)
+        } else {
+            down.remove(&key)
+        };
+        if is_changed {
+            self.changed.notify_one();
+        }
+    }
+
     /// Up to which log index the host has applied everything.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.applied.subscribe()
@@ -93,7 +114,8 @@ impl NetworkState {
     /// Applies what managers say, until `stop`.
     pub async fn run(&self, node: NodeId, executor: Arc<dyn Executor>, stop: CancellationToken) {
         let known = self.journal.lock().network_entries().clone();
-        if !known.is_empty()
+        let is_restored = !known.is_empty();
+        if is_restored
             && let Err(error) = executor
                 .apply_networks(NetworkUpdate::Whole(node.clone(), known))
                 .await
@@ -103,6 +125,7 @@ impl NetworkState {
         let mut look = Instant::now() + LOOK_EVERY;
         // The last attempt failed: the host has everything once all of it was looked at.
         let mut doubtful = false;
+        let mut down = BTreeSet::new();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -112,17 +135,19 @@ impl NetworkState {
             let due = look <= Instant::now();
             let (pending, index) = {
                 let mut heard = self.heard.lock();
-                let Some(index) = heard.index else {
+                if heard.index.is_none() && !is_restored {
                     look = Instant::now() + LOOK_EVERY;
                     continue;
-                };
-                (heard.pending.take(), index)
+                }
+                (heard.pending.take(), heard.index)
             };
+            let before = std::mem::replace(&mut down, self.down.lock().clone());
+            let pending = self.with_saved(pending, before.symmetric_difference(&down));
             let began = Instant::now();
             // What changed comes first, because it is waited for.
             let work = async {
                 let mut done = match pending {
-                    Some(pending) => self.apply(&node, &*executor, pending).await,
+                    Some(pending) => self.apply(&node, &*executor, pending, &down).await,
                     None if doubtful => {
                         executor
                             .apply_networks(NetworkUpdate::Changed(Changed::new()))
@@ -131,7 +156,10 @@ impl NetworkState {
                     None => Ok(()),
                 };
                 // Not for what was replaced meanwhile: its index may be of an earlier session.
-                if done.is_ok() && self.heard.lock().index >= Some(index) {
+                if let Some(index) = index
+                    && done.is_ok()
+                    && self.heard.lock().index >= Some(index)
+                {
                     self.applied.send_replace(index);
                 }
                 if due && done.is_ok() {
@@ -160,9 +188,46 @@ impl NetworkState {
         }
     }
 
+    /// Adds the saved entries with these keys, so that they are applied again.
+    fn with_saved<'a>(
+        &self,
+        pending: Option<Pending>,
+        keys: impl Iterator<Item = &'a String>,
+    ) -> Option<Pending> {
+        let mut changed = match pending {
+            Some(Pending::Changed(changed)) => changed,
+            None => Changed::new(),
+            whole => return whole,
+        };
+        for key in keys {
+            if let Some(saved) = self.journal.lock().network_entries().get(key) {
+                changed.entry(key.clone()).or_insert_with(|| Some(saved.clone()));
+            }
+        }
+        (!changed.is_empty()).then_some(Pending::Changed(changed))
+    }
+
     /// To the host, and to the disk.
-    async fn apply(&self, node: &NodeId, executor: &dyn Executor, pending: Pending) -> Result<(), TaskError> {
-        let applied = executor.apply_networks(match pending.clone() {
+    async fn apply(
+        &self,
+        node: &NodeId,
+        executor: &dyn Executor,
+        pending: Pending,
+        down: &BTreeSet<String>,
+    ) -> Result<(), TaskError> {
+        let mut own = pending.clone();
+        for key in down {
+            let entry = match &mut own {
+                Pending::Whole(network_entries) => network_entries.get_mut(key),
+                Pending::Changed(changed) => changed.get_mut(key).and_then(Option::as_mut),
+            };
+            if let Some(NetworkEntry::Endpoint(endpoint)) = entry.map(Arc::make_mut) {
+                // Its own names have to resolve during a restart.
+                endpoint.starting |= endpoint.live;
+                (endpoint.live, endpoint.fallback) = (false, false);
+            }
+        }
+        let applied = executor.apply_networks(match own {
             Pending::Whole(network_entries) => NetworkUpdate::Whole(node.clone(), network_entries),
             Pending::Changed(changed) => NetworkUpdate::Changed(changed),
         });

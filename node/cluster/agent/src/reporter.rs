@@ -43,6 +43,15 @@ impl Reporter {
         self.inner.lock().pending.remove(task);
     }
 
+    /// Drops the task's statuses that no manager has acknowledged. One may have received them all the same.
+    pub fn retract(&self, task: &TaskId) {
+        let mut inner = self.inner.lock();
+        inner.pending.remove(task);
+        for batch in inner.under_way.values_mut() {
+            batch.retain(|(id, _)| id != task);
+        }
+    }
+
     /// The next batch, as soon as there is one. May be dropped while it waits.
     pub async fn batch(&self) -> Statuses {
         loop {

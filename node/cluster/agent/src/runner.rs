@@ -1,12 +1,17 @@
 //! One task from assignment to its end: asks `taskstep` what to do, has the executor do it, says what came of it.
 
+mod local_restart;
+
 use crate::executor::{Executor, SecretsAndConfigs, TaskError};
+use crate::isolation::Isolation;
 use crate::leases::{HeldLease, Leases};
 use crate::network_state::NetworkState;
 use crate::orders::Orders;
 use crate::provided_secrets::SecretProviders;
 use crate::reporter::Reporter;
+use crate::worker::Worker;
 use parking_lot::Mutex;
+use shoal_node_core_host::task::local_restart::Attempts;
 use shoal_node_core_host::taskstep::{self, Act, Outcome, Report};
 use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{Task, TaskState, TaskStatus, Time};
@@ -30,8 +35,8 @@ pub(crate) struct Wanted {
 
 impl Wanted {
     /// What is desired here. A task that the managers have given up on is over, whatever it does on this node.
-    fn desired(&self) -> TaskState {
-        if self.task.status.state.is_terminal() {
+    pub fn desired(&self) -> TaskState {
+        if !self.assigned || self.task.status.state.is_terminal() {
             self.task.desired.max(TaskState::Shutdown)
         } else {
             self.task.desired
@@ -45,6 +50,7 @@ pub(crate) struct Shared {
     pub secret_providers: SecretProviders,
     pub reporter: Reporter,
     pub orders: Orders,
+    pub isolation: Isolation,
     pub networks: NetworkState,
     pub leases: Arc<Leases>,
     /// One for each task that is being prepared, started, stopped or removed.
@@ -76,6 +82,10 @@ pub(crate) struct Runner {
     pub lease: Option<HeldLease>,
     /// The task has failed by a fault of this node.
     pub node_fault: bool,
+    pub worker: Arc<Worker>,
+    pub attempts: Attempts,
+    /// This agent has seen the container run, and no user has stopped it since.
+    pub was_continuous: bool,
 }
 
 /// Why an act ended early.
@@ -124,7 +134,7 @@ impl Runner {
             }
             self.hold_lease(&wanted.task);
             if step.act == Act::Rest {
-                if !reported && self.wanted.changed().await.is_err() {
+                if !reported && matches!(self.rest(&wanted).await, Err(Interruption::Over)) {
                     return;
                 }
                 continue;
@@ -214,6 +224,9 @@ impl Runner {
             self.provided = self.unless_changed(act, complete).await??.map(Arc::new);
         }
         let files = self.provided.clone().unwrap_or(files);
+        if act == Act::Start {
+            self.await_predecessor(&task).await?;
+        }
         if let (Act::Start, Some(lease)) = (act, self.lease.clone()) {
             self.unless_changed(act, lease.wait_fresh()).await?;
         }
@@ -233,6 +246,7 @@ impl Runner {
             Act::Wait => {
                 let exit = self.unless_changed(act, executor.wait(&task)).await??;
                 self.node_fault = exit.node_fault;
+                self.was_continuous = (self.was_continuous || exit.was_running) && !exit.stopped_by_user;
                 let outcome = match (exit.code, exit.error) {
                     // It handled the stop signal, but has not completed its work.
                     (0, Some(error)) if exit.node_fault => Outcome::Failed { error },

@@ -87,6 +87,7 @@ impl Session {
         loop {
             renewed.mark_unchanged();
             let described = self.describe(&host);
+            self.shared.isolation.begin_search(dialer.isolated_after());
             let found = tokio::select! {
                 biased;
                 _ = self.last_message() => None,
@@ -97,6 +98,7 @@ impl Session {
                 }
                 found = self.find(&mut dialer, &described) => found,
             };
+            self.shared.isolation.end_search();
             drop(dialer);
             let Some((mut link, welcome)) = found else { return };
             let ended = tokio::select! {
@@ -147,6 +149,9 @@ impl Session {
             if removed::is(status) {
                 self.removed.send_replace(Some(status.message().to_owned()));
                 return false;
+            }
+            if status.code() == tonic::Code::AlreadyExists {
+                self.shared.isolation.record_refusal();
             }
             // The certificate is void: of another role than the node's by now, perhaps.
             if status.code() == tonic::Code::PermissionDenied {

@@ -5,6 +5,7 @@ use crate::fetch_ahead;
 use crate::runner::{Runner, Shared, Wanted};
 use crate::saved_tasks::SavedTasks;
 use parking_lot::Mutex;
+use shoal_node_core_host::task::local_restart::Attempts;
 use shoal_raft_objects::{Config, Secret, Task, TaskId, TaskState, TaskStatus};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -48,6 +49,8 @@ pub(crate) struct Worker {
     shared: Arc<Shared>,
     tables: Mutex<Tables>,
     saved: SavedTasks,
+    /// Held from reading the tasks until they are written, so that an older list never replaces a newer one.
+    saving: Arc<tokio::sync::Mutex<()>>,
     runners: TaskTracker,
     /// A plugin may have lost its last task.
     plugins_unused: Notify,
@@ -55,12 +58,13 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Takes up the saved tasks: those that run are watched, and none is started before orders come.
+    /// Takes up the saved tasks: those that run are watched, and no new one is started before orders come.
     pub fn start(shared: Arc<Shared>, saved: SavedTasks, stop: CancellationToken) -> Arc<Self> {
         let worker = Arc::new(Self {
             shared,
             tables: Mutex::default(),
             saved,
+            saving: Arc::default(),
             runners: TaskTracker::new(),
             plugins_unused: Notify::new(),
             stop,
@@ -145,6 +149,7 @@ impl Worker {
                 let tables = self.tables.lock();
                 if let Some(entry) = tables.entries.get(&id) {
                     entry.wanted.send_modify(|wanted| wanted.assigned = false);
+                    self.shared.changed.notify_one();
                 }
             }
             Change::Secret(secret) => {
@@ -171,6 +176,20 @@ impl Worker {
             .map(|entry| entry.wanted.borrow().task.clone())
     }
 
+    /// Whether another task of the replica still runs here, although the managers take it for ended.
+    pub fn has_running_predecessor(&self, task: &Task) -> bool {
+        self.tables.lock().entries.values().any(|entry| {
+            let Wanted {
+                task: other,
+                assigned,
+                ..
+            } = entry.wanted.borrow().clone();
+            (&other.service_id, other.slot) == (&task.service_id, task.slot)
+                && (!assigned || other.status.state.is_terminal())
+                && entry.status.lock().state == TaskState::Running
+        })
+    }
+
     /// Every task that this node has a runner for.
     pub fn ids(&self) -> Vec<TaskId> {
         self.tables.lock().entries.keys().cloned().collect()
@@ -191,6 +210,8 @@ impl Worker {
                 wanted.secrets_and_configs = secrets_and_configs;
                 wanted.assigned = true;
             });
+            // A task that was revoked must not restart after a boot.
+            self.shared.changed.notify_one();
             return;
         }
         drop(tables);
@@ -213,6 +234,9 @@ impl Worker {
             provided: None,
             lease: None,
             node_fault: false,
+            worker: self.clone(),
+            attempts: Attempts::default(),
+            was_continuous: false,
         };
         tables.entries.insert(id.clone(), Entry { wanted, status });
         drop(tables);
@@ -224,6 +248,7 @@ impl Worker {
                 never = fetch_ahead::run(&worker.shared, wanted, &status) => match never {},
                 () = runner.run() => {}
             }
+            worker.shared.networks.set_down(&id, false);
             let entry = worker.tables.lock().entries.remove(&id);
             if entry.is_some_and(|entry| entry.wanted.borrow().task.spec.plugin_spec.is_some()) {
                 worker.plugins_unused.notify_one();
@@ -293,21 +318,26 @@ impl Worker {
         }
     }
 
-    async fn save(&self) -> std::io::Result<()> {
+    pub async fn save(&self) -> std::io::Result<()> {
+        let saving = self.saving.clone().lock_owned().await;
         let tasks: Vec<(Task, TaskStatus)> = {
             let tables = self.tables.lock();
             let entries = tables.entries.values();
             entries
                 .map(|e| {
-                    (
-                        without_credentials(&e.wanted.borrow().task),
-                        e.status.lock().clone(),
-                    )
+                    let wanted = e.wanted.borrow().clone();
+                    let mut task = without_credentials(&wanted.task);
+                    task.desired = wanted.desired();
+                    (task, e.status.lock().clone())
                 })
                 .collect()
         };
         let saved = self.saved.clone();
-        tokio::task::spawn_blocking(move || saved.save(&tasks)).await?
+        tokio::task::spawn_blocking(move || {
+            let _saving = saving;
+            saved.save(&tasks)
+        })
+        .await?
     }
 
     /// Waits until everything that was spawned has ended, after `stop` was cancelled.

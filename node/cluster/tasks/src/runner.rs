@@ -104,6 +104,14 @@ impl TaskRunner {
         }
     }
 
+    async fn started(&self, task: &Task) -> Result<Started, TaskError> {
+        let container = self.inspect(task).await?;
+        Ok(Started {
+            container: status_of(task, &container),
+            ports: ports(&container),
+        })
+    }
+
     async fn has_run(&self, task: &Task) -> bool {
         let container = self.inspect(task).await;
         let was_started = |error: &str| error.is_empty() || node_fault::is_lease_expiry(task, error);
@@ -340,11 +348,28 @@ impl Executor for TaskRunner {
             Err(e) => return Err(node_fault::classify_start(self, task, fatal(e)).await),
         }
         drop((supplied, lease));
-        let container = self.inspect(task).await?;
-        Ok(Started {
-            container: status_of(task, &container),
-            ports: ports(&container),
-        })
+        self.started(task).await
+    }
+
+    async fn can_restart(&self, task: &Task) -> bool {
+        let is_applied = |id: &str| matches!(self.overlays.applied(id), Ok(Some(_)));
+        task.networks.iter().all(|on| is_applied(on.network.as_str()))
+            && self.containers.contains(&task.name())
+            && network_owner::find(self, task).await.is_ok()
+    }
+
+    async fn restart(
+        &self,
+        task: &Task,
+        secrets_and_configs: &SecretsAndConfigs,
+    ) -> Result<Started, TaskError> {
+        run_options::admit(task, &self.allowed).map_err(fatal)?;
+        let _held = volumes::hold_current(self, task).await?;
+        let _supplied = self.files.supply(&task.name(), files(task, secrets_and_configs)?);
+        match self.engine.start_task_again(&task.name()).await {
+            Err(e) if e.class != Class::NotModified => Err(fatal(e)),
+            _ => self.started(task).await,
+        }
     }
 
     fn renew_leases(&self, deadlines: &[(TaskId, Duration)]) {
@@ -401,6 +426,7 @@ impl Executor for TaskRunner {
             .await
             .map_err(fatal)?;
         let container = self.inspect(task).await?;
+        let was_running = container.state.running;
         let checked = health::is_checked(&container);
         let unhealthy = async {
             if checked {
@@ -431,6 +457,8 @@ impl Executor for TaskRunner {
         Ok(Exit {
             code: status.exit_code,
             node_fault: fault.is_some(),
+            was_running,
+            stopped_by_user: !sick && fault.is_none() && self.engine.was_stopped(&name),
             error: fault.or(error),
             container: status,
         })

@@ -137,9 +137,7 @@ pub async fn prepare(
     image_id: Option<&str>,
     request: &mut CreateRequest,
 ) -> Result<Vec<VolumeHold>, TaskError> {
-    let holds = hold_existing(runner, task).await?;
-    check_versions(runner, task).await?;
-    check_backup_counts(runner, task).await?;
+    let holds = hold_current(runner, task).await?;
     check_image(runner, task, image_id).await?;
     volumes::set_bind_creation(task, &mut request.host_config);
     if volumes::generates_names(task) {
@@ -153,6 +151,14 @@ pub async fn prepare(
         }
     }
     accept_new(runner, task, request).await;
+    Ok(holds)
+}
+
+/// Refuses data that is missing, or older than the managers knew it to be.
+pub async fn hold_current(runner: &TaskRunner, task: &Task) -> Result<Vec<VolumeHold>, TaskError> {
+    let holds = hold_existing(runner, task).await?;
+    check_versions(runner, task).await?;
+    check_backup_counts(runner, task).await?;
     Ok(holds)
 }
 

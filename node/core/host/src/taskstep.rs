@@ -5,9 +5,13 @@
 //!                                             └ rests here while only Ready is desired
 //! any of them, once Shutdown or more is desired ─shutdown→ shutdown        not assigned any more ─remove→ forgotten
 //! ```
-//! States only move forward. Called by `node/cluster/agent`, which performs the [`Act`] and feeds its [`Outcome`] back.
+//! States only move forward, except in a [local restart](crate::task::local_restart).
+//! Called by `node/cluster/agent`, which performs the [`Act`] and feeds its [`Outcome`] back.
 
 use shoal_raft_objects::TaskState;
+
+/// The message of a running task, which a later failure keeps.
+pub const STARTED: &str = "started";
 
 /// What the node shall do now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -138,7 +142,7 @@ pub fn report_after(state: TaskState, act: Act, outcome: &Outcome) -> Option<Rep
             },
         }),
         (Act::Prepare, Outcome::Done) => Some(Report::new(TaskState::Ready, "prepared")),
-        (Act::Start, Outcome::Done) => Some(Report::new(TaskState::Running, "started")),
+        (Act::Start, Outcome::Done) => Some(Report::new(TaskState::Running, STARTED)),
         (Act::Wait, Outcome::Done) => Some(Report::new(TaskState::Complete, "finished")),
     }
 }

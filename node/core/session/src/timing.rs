@@ -84,6 +84,11 @@ impl Timing {
         self.call_base() * 2
     }
 
+    /// After a search of this length, which outlasts an election, it restarts containers by itself: 8 s.
+    pub fn isolated_after(self) -> Duration {
+        self.hello_timeout() + self.overload_allowance()
+    }
+
     /// The agents of a lost manager return at random moments within this time, so that their handshakes leave room for an
     /// election: 50 ms, and 5 s with 10,000 nodes.
     pub(crate) fn reconnect_spread(self) -> Duration {

@@ -153,9 +153,8 @@ impl Executor for FakeHost {
         match ended.map(|life| *life) {
             Ok(Life::Ended(code)) => Ok(Exit {
                 code,
-                error: None,
-                node_fault: false,
                 container: Self::status(code),
+                ..Exit::default()
             }),
             _ => Err(TaskError::Fatal("container was removed".into())),
         }

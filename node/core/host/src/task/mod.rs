@@ -7,6 +7,7 @@ mod container;
 mod files;
 pub mod generic;
 mod host_config;
+pub mod local_restart;
 pub mod routed_port;
 pub mod run_options;
 pub mod shared_network;

@@ -1,7 +1,6 @@
 //! Records that a task's container ended with its host or daemon, which its exit code does not show.
 //!
-//! The record is an empty file, so that it can be written on a full disk and without a daemon. A task's container runs once, so
-//! it is never cleared.
+//! The record is an empty file, so that it can be written on a full disk and without a daemon.
 
 use crate::state::{Owner, Record};
 use std::path::Path;
@@ -19,4 +18,12 @@ pub(super) fn mark(record: &Record, dir: &Path) {
 
 pub(super) fn is_marked(dir: &Path) -> bool {
     dir.join(FILE).exists()
+}
+
+/// Call it before another run.
+pub(super) fn clear(dir: &Path) -> std::io::Result<()> {
+    match is_marked(dir) {
+        true => std::fs::remove_file(dir.join(FILE)),
+        false => Ok(()),
+    }
 }

@@ -1,8 +1,9 @@
 //! `docker start`.
 
-use super::Containers;
-use crate::error::{Result, conflict, not_modified};
-use crate::state::{Input, Owner, Record};
+use super::{Containers, interruption};
+use crate::blocking::blocking;
+use crate::error::{Result, conflict, io, not_modified};
+use crate::state::{Handle, Input, Owner, Record};
 use shoal_node_core_host::lifecycle::{Refusal, State};
 
 impl Containers {
@@ -10,6 +11,26 @@ impl Containers {
         let handle = self.registry.get(reference)?;
         let view = handle.view();
         once(&view.record, &view.state)?;
+        self.start_handle(&handle).await
+    }
+
+    /// Starts a task's container that has run before. Only its agent knows whether the task is still assigned.
+    pub async fn start_task_again(&self, reference: &str) -> Result<()> {
+        let handle = self.registry.get(reference)?;
+        let dir = handle.dir().to_owned();
+        blocking(move || interruption::clear(&dir).map_err(io("update", dir.display()))).await?;
+        self.start_handle(&handle).await
+    }
+
+    /// Whether the last run was ended by a request to stop or kill it.
+    pub fn was_stopped(&self, reference: &str) -> bool {
+        self.registry
+            .get(reference)
+            .is_ok_and(|handle| handle.view().state.manually_stopped)
+    }
+
+    async fn start_handle(&self, handle: &Handle) -> Result<()> {
+        let view = handle.view();
         if !view.phase().is_live() {
             // The launch checks this too, but would record the refusal as a failed start.
             self.actors.starter.preparer.task_leases.for_start(&view.record)?;
@@ -25,7 +46,7 @@ impl Containers {
     }
 }
 
-/// A task's container runs once: the cluster has another task in its place by now, and would never learn of a second run.
+/// No client starts a task's container again: the cluster has another task in its place by now, and would never learn of a second run.
 pub(super) fn once(record: &Record, state: &State) -> Result<()> {
     record.refuse_in_pod("start")?;
     if record.owner() != Owner::Cluster || state.started_at.0 == 0 || state.phase.counts_as_running() {

@@ -9,3 +9,4 @@ mod lookups;
 mod node_fault;
 mod returning;
 mod undisturbed;
+mod without_managers;

@@ -1,0 +1,138 @@
+//! Restarts an ended task's container while this node reaches no manager, as `core/host::task::local_restart` decides.
+//!
+//! The end is reported as usual, and a restart retracts that report. If a manager has received it all the same, the task is
+//! revoked in the next session, and its successor waits until it has stopped.
+
+use super::{Failure, Interruption, Runner, Wanted};
+use crate::executor::{Started, TaskError};
+use crate::isolation::{Confirmation, Waiting};
+use crate::orders::uptime;
+use shoal_node_core_host::task::local_restart::Obstacle;
+use shoal_node_core_host::taskstep::{Act, Report, STARTED};
+use shoal_raft_objects::{Task, TaskState, TaskStatus};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+const POLL: Duration = Duration::from_millis(250);
+
+impl Runner {
+    /// Returns when something else is wanted, or after an attempt to restart.
+    pub(super) async fn rest(&mut self, wanted: &Wanted) -> Result<(), Interruption> {
+        let (task, status) = (&wanted.task, self.status.lock().clone());
+        let stands = status.state.is_terminal() && wanted.desired() == TaskState::Running;
+        if stands {
+            self.shared.networks.set_down(&task.id, true);
+        }
+        let Some(delay) = self.attempts.delay(task, &status, uptime()).filter(|_| stands) else {
+            return self.wanted.changed().await.map_err(|_| Interruption::Over);
+        };
+        let mut changes = self.wanted.clone();
+        let confirmation = tokio::select! {
+            biased;
+            changed = changes.changed() => return changed.map_err(|_| Interruption::Over),
+            confirmation = self.await_turn(wanted, &status, delay) => confirmation,
+        };
+        tracing::info!(task = %task.id, "restarting a task's container without the managers");
+        self.attempts.record(task, &status, uptime());
+        let result = match self.restart(wanted).await {
+            Ok(started) => {
+                self.was_continuous = true;
+                self.say(
+                    task,
+                    report(TaskState::Running, ""),
+                    Some(started.container),
+                    Some(started.ports),
+                );
+                Ok(())
+            }
+            Err(Failure::Interrupted(interruption)) => return Err(interruption),
+            Err(Failure::Task(error)) => {
+                tracing::warn!(task = %task.id, %error, "could not restart a task's container");
+                self.node_fault = status.node_fault;
+                self.say(task, report(TaskState::Failed, &error.to_string()), None, None);
+                Err(format!("could not start task {}: {error}", task.name()))
+            }
+        };
+        if let Some(confirmation) = confirmation {
+            let _ = confirmation.send(result.clone());
+        }
+        if result.is_ok() {
+            let executor = self.shared.executor.clone();
+            let ready = self
+                .unless_changed(Act::Wait, executor.await_ready(task, &drop::<String>))
+                .await?;
+            // After such an error it has ended or is unhealthy, which the wait for its end handles.
+            self.shared
+                .networks
+                .set_down(&task.id, matches!(ready, Err(TaskError::Fatal(_))));
+        }
+        Ok(())
+    }
+
+    async fn await_turn(
+        &self,
+        wanted: &Wanted,
+        status: &TaskStatus,
+        delay: Duration,
+    ) -> Option<Confirmation> {
+        let (task, files, isolation) = (&wanted.task, &wanted.secrets_and_configs, &self.shared.isolation);
+        let Some(obstacle) = Obstacle::of(task, status, &files.secrets, &files.configs, self.was_continuous)
+        else {
+            sleep(delay).await;
+            while !(isolation.is_isolated() && self.shared.executor.can_restart(task).await) {
+                sleep(POLL).await;
+            }
+            return None;
+        };
+        let (confirm, mut confirmations) = mpsc::channel(1);
+        let waiting = Waiting {
+            task: task.clone(),
+            obstacle,
+            confirm,
+        };
+        loop {
+            if isolation.is_isolated() {
+                isolation.add_waiting(waiting.clone());
+            }
+            if let Ok(Some(confirmation)) = timeout(POLL, confirmations.recv()).await {
+                if waiting.obstacle == Obstacle::Unconfirmed {
+                    return Some(confirmation);
+                }
+                let _ = confirmation.send(Err(waiting.obstacle.describe(task)));
+            }
+        }
+    }
+
+    async fn restart(&mut self, wanted: &Wanted) -> Result<Started, Failure> {
+        let (task, files) = (wanted.task.clone(), wanted.secrets_and_configs.clone());
+        self.node_fault = false;
+        self.shared.reporter.retract(&task.id);
+        self.say(&task, report(TaskState::Running, ""), None, None);
+        // The next daemon would neither watch nor stop a task that is saved as ended.
+        let saved = self.worker.save().await;
+        saved.map_err(|error| {
+            TaskError::Temporary(format!("could not save the tasks of this node: {error}"))
+        })?;
+        let permit = self.shared.permits.clone().acquire_owned();
+        let _permit = self.unless_changed(Act::Wait, permit).await?;
+        let executor = self.shared.executor.clone();
+        let restart = async move { executor.restart(&task, &files).await };
+        Ok(self.shared.uninterrupted(restart).await?)
+    }
+
+    pub(super) async fn await_predecessor(&mut self, task: &Task) -> Result<(), Interruption> {
+        while self.worker.has_running_predecessor(task) {
+            self.unless_changed(Act::Start, sleep(POLL)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn report(state: TaskState, error: &str) -> Report {
+    Report {
+        state,
+        message: Some(STARTED),
+        error: error.into(),
+    }
+}

@@ -1,0 +1,201 @@
+//! Whether a node that reaches no manager starts the container of an ended task again.
+//!
+//! The managers may have replaced the task meanwhile, or its data. A restart after a crash adds no risk, since the container
+//! would otherwise still be running. After a boot or a user's stop, someone may rely on it being down.
+
+use super::addresses::has_fixed;
+use crate::data::{host_path, is_system_path};
+use crate::taskstep::STARTED;
+use shoal_api_types::labels::NODE_LOSS;
+use shoal_raft_objects::service::RestartCondition;
+use shoal_raft_objects::{Config, Secret, Task, TaskState, TaskStatus};
+use std::time::Duration;
+
+/// Docker's default between the end of a task and the next start.
+pub const DELAY: Duration = Duration::from_secs(5);
+/// Bounds the rate of a crash loop.
+const DELAY_MIN: Duration = Duration::from_secs(1);
+
+/// The restarts of one task by its node. Times are on any monotonic clock.
+#[derive(Debug, Default)]
+pub struct Attempts {
+    /// Those within the policy's window, including the managers', and when the window began.
+    counted: Option<(u64, Duration)>,
+}
+
+impl Attempts {
+    /// The delay before the restart of a task that has ended with `status`. `None` if it stays as it is.
+    pub fn delay(&self, task: &Task, status: &TaskStatus, now: Duration) -> Option<Duration> {
+        let policy = task.spec.restart_policy.clone().unwrap_or_default();
+        let is_wanted = match (status.state, policy.condition()) {
+            (_, RestartCondition::None) => false,
+            (TaskState::Complete, RestartCondition::Any) => true,
+            // Only the managers can judge a version that has never been ready.
+            (TaskState::Failed, _) => status.message == STARTED,
+            _ => false,
+        };
+        if !is_wanted || task.job_iteration.is_some() || task.spec.container_spec.is_none() {
+            return None;
+        }
+        if status.node_fault {
+            return Some(DELAY_MIN);
+        }
+        let max = policy.max_attempts.unwrap_or(0);
+        (max == 0 || self.within_window(task, now).0 < max)
+            .then(|| policy.delay.map_or(DELAY, nanos).max(DELAY_MIN))
+    }
+
+    /// Records the restart of a task that had ended with `status`. A fault of the node uses no attempt.
+    pub fn record(&mut self, task: &Task, status: &TaskStatus, now: Duration) {
+        if !status.node_fault {
+            let (count, since) = self.within_window(task, now);
+            self.counted = Some((count.saturating_add(1), since));
+        }
+    }
+
+    fn within_window(&self, task: &Task, now: Duration) -> (u64, Duration) {
+        let window = task.spec.restart_policy.as_ref().and_then(|policy| policy.window);
+        match (self.counted, window.map(nanos).filter(|window| !window.is_zero())) {
+            (counted, None) => counted.unwrap_or((task.restarts, now)),
+            (Some((count, since)), Some(window)) if now.saturating_sub(since) <= window => (count, since),
+            // The managers' window is on the swarm's clock, which a node does not have.
+            _ => (0, now),
+        }
+    }
+}
+
+fn nanos(value: i64) -> Duration {
+    Duration::from_nanos(value.max(0).unsigned_abs())
+}
+
+/// Why a restart that the policy asks for waits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Obstacle {
+    Lease,
+    /// `secret NAME` or `config NAME`, which this node does not have in memory.
+    File(String),
+    /// A second instance could do harm, so a user has to decide.
+    Unconfirmed,
+}
+
+impl Obstacle {
+    /// `was_continuous`: the agent has seen the container run until it ended by itself.
+    pub fn of(
+        task: &Task,
+        status: &TaskStatus,
+        secrets: &[Secret],
+        configs: &[Config],
+        was_continuous: bool,
+    ) -> Option<Self> {
+        if task.lease.is_some() {
+            return Some(Self::Lease);
+        }
+        let spec = task.spec.container_spec.as_ref()?;
+        // A provider's value is requested for each start.
+        let has_secret = |id: &str| {
+            secrets
+                .iter()
+                .any(|s| s.id.as_str() == id && s.spec.driver.is_none())
+        };
+        if let Some(missing) = spec.secrets.iter().find(|used| !has_secret(&used.secret_id)) {
+            return Some(Self::File(format!("secret {}", missing.secret_name)));
+        }
+        let has_config = |id: &str| configs.iter().any(|config| config.id.as_str() == id);
+        if let Some(missing) = spec.configs.iter().find(|used| !has_config(&used.config_id)) {
+            return Some(Self::File(format!("config {}", missing.config_name)));
+        }
+        (!was_continuous && has_state(task, status)).then_some(Self::Unconfirmed)
+    }
+
+    /// In the form of a daemon's warning.
+    pub fn describe(&self, task: &Task) -> String {
+        let why = match self {
+            Self::Lease => "it needs a lease".into(),
+            Self::File(name) => format!("it needs {name}, which only managers store"),
+            Self::Unconfirmed => format!(
+                "another node may have taken over its data or address; fix: if none has, run `shoal swarm start-replicas {}` on this node",
+                task.service.name
+            ),
+        };
+        format!("task {} waits for a manager: {why}", task.name())
+    }
+}
+
+/// Shared storage counts too: a replacement may be writing to it.
+fn has_state(task: &Task, status: &TaskStatus) -> bool {
+    let mut folders = task
+        .spec
+        .mounts()
+        .filter(|mount| !mount.read_only)
+        .filter_map(host_path);
+    status
+        .container
+        .as_ref()
+        .is_none_or(|container| container.writes_volume)
+        || folders.any(|path| !is_system_path(path))
+        || task
+            .service
+            .labels
+            .get(NODE_LOSS)
+            .is_some_and(|policy| policy != "replace")
+        || has_fixed(&task.spec)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, from_value, json};
+
+    fn ended(state: &str, policy: Value, mounts: Value) -> Task {
+        let spec = json!({"RestartPolicy": policy, "ContainerSpec": {"Mounts": mounts}});
+        from_value(json!({"spec": spec, "status": {"state": state, "message": STARTED, "container": {}}}))
+            .unwrap()
+    }
+
+    #[test]
+    fn jobs_and_versions_that_never_ran_stay_ended() {
+        let delay = |task: &Task| Attempts::default().delay(task, &task.status, Duration::ZERO);
+        let task = |state| ended(state, json!({"Condition": "on-failure"}), json!([]));
+        assert_eq!(
+            ["failed", "complete", "shutdown"].map(|state| delay(&task(state))),
+            [Some(DELAY), None, None]
+        );
+        let (mut job, mut unready) = (task("failed"), task("failed"));
+        job.job_iteration = Some(0);
+        unready.status.message = "starting".into();
+        assert_eq!((delay(&job), delay(&unready)), (None, None));
+    }
+
+    #[test]
+    fn attempts_count_within_their_window() {
+        let task = ended(
+            "failed",
+            json!({"MaxAttempts": 1, "Window": 2_000_000_000}),
+            json!([]),
+        );
+        let mut attempts = Attempts::default();
+        attempts.record(&task, &task.status, Duration::ZERO);
+        let delays = [1, 3].map(|at| attempts.delay(&task, &task.status, Duration::from_secs(at)));
+        assert_eq!(delays, [None, Some(DELAY)]);
+    }
+
+    #[test]
+    fn only_writable_folders_with_data_need_confirmation() {
+        for (source, read_only, waits) in [
+            ("/mnt/nfs", false, true),
+            ("/mnt/nfs", true, false),
+            ("/run/a.sock", false, false),
+        ] {
+            let task = ended(
+                "failed",
+                json!({}),
+                json!([{"Type": "bind", "Source": source, "ReadOnly": read_only}]),
+            );
+            assert_eq!(
+                Obstacle::of(&task, &task.status, &[], &[], false).is_some(),
+                waits
+            );
+            assert_eq!(Obstacle::of(&task, &task.status, &[], &[], true), None);
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! A node keeps its own replicas running while it reaches no manager.
+
+use crate::across_nodes::{ok, words};
+use crate::mesh::{ask, exec, resolve, servers};
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{Host, eventually, run_ok};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(40);
+const ON_SECOND: &str = "--constraint node.hostname==host2";
+
+fn sleeper(c: &Cluster, name: &str, options: &str) {
+    c.sleepers(0, name, 1, &words(&format!("{ON_SECOND} {options}")));
+}
+
+/// Two replicas of `web` on the second host, and the secret `key`.
+fn deploy(c: &Cluster) {
+    servers(
+        c,
+        "web",
+        2,
+        &words(&format!("{ON_SECOND} -p 8080:80 --stop-signal KILL")),
+    );
+    let file = c.hosts[0].dir().join("key");
+    std::fs::write(&file, "value").expect("a file");
+    ok(&c.hosts[0], &format!("secret create key {}", file.display()));
+}
+
+fn running(host: &Host, service: &str) -> Vec<String> {
+    let ids = ok(
+        host,
+        &format!("ps -q -f label=com.docker.swarm.service.name={service}"),
+    );
+    ids.lines().map(str::to_owned).collect()
+}
+
+/// Kills the process of one replica, and returns its container and the process's id.
+fn crash(host: &Host, service: &str) -> (String, String) {
+    let id = running(host, service).remove(0);
+    let old = pid(host, &id);
+    assert_ne!(old, "0");
+    run_ok(host.command("sh").args(["-c", &format!("kill -9 {old}")]));
+    (id, old)
+}
+
+fn pid(host: &Host, id: &str) -> String {
+    ok(host, &format!("inspect -f {{{{.State.Pid}}}} {id}"))
+}
+
+fn await_restart(host: &Host, (id, old): &(String, String)) {
+    eventually("the container runs again", LIMIT, || {
+        Some(pid(host, id)).filter(|now| now != old && now != "0")
+    });
+}
+
+fn await_both_serving(host: &Host) {
+    let mut heard = BTreeSet::new();
+    eventually("both replicas respond", LIMIT, || {
+        heard.insert(ask(host, &host.address, 8080)?.split(' ').next_back()?.to_owned());
+        (heard.len() == 2).then_some(())
+    });
+}
+
+/// Starts the first host again, and checks that the second keeps its containers.
+fn assert_kept(c: &mut Cluster) {
+    let before = c.pids(1);
+    c.hosts[0].start();
+    eventually("the managers know the new processes", LIMIT, || {
+        let tasks = c.hosts[0].api("GET", "/tasks", None).text();
+        before
+            .values()
+            .all(|pid| tasks.contains(&format!("\"PID\":{pid},")))
+            .then_some(())
+    });
+    c.await_running(0, "web", 2, LIMIT);
+    assert_eq!(c.tasks(0, "web").len(), 2);
+    let after = c.pids(1);
+    assert!(before.iter().all(|(id, pid)| after.get(id) == Some(pid)));
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_node_restarts_crashed_containers_by_their_policy() {
+    let mut c = Cluster::form(1, 1);
+    deploy(&c);
+    sleeper(&c, "db", "--mount src=data,dst=/data --secret key");
+    sleeper(&c, "stopped", "--mount src=other,dst=/data");
+    sleeper(&c, "never", "--restart-condition none");
+    sleeper(&c, "once", "--restart-max-attempts 1");
+    sleeper(&c, "leased", "--label shoal.node-loss=at-most-once");
+    c.hosts[0].crash();
+    let host = &c.hosts[1];
+    let crashed = ["web", "db", "once", "never", "leased"].map(|service| crash(host, service));
+    ok(host, &format!("stop {}", running(host, "stopped")[0]));
+    for _ in 0..10 {
+        assert!(
+            ask(host, &host.address, 8080).is_some(),
+            "a request went to the crashed replica"
+        );
+    }
+    crashed[..3].iter().for_each(|one| await_restart(host, one));
+    await_both_serving(host);
+    assert_eq!(exec(host, "db", "cat /run/secrets/key").as_deref(), Some("value"));
+    crash(host, "once");
+    for _ in 0..2 {
+        await_restart(host, &crash(host, "db"));
+    }
+    for service in ["stopped", "never", "once", "leased"] {
+        assert!(running(host, service).is_empty(), "{service} runs");
+    }
+
+    assert_kept(&mut c);
+    crash(&c.hosts[1], "db");
+    eventually("a new task replaces it", LIMIT, || {
+        (c.tasks(0, "db").len() == 2).then_some(())
+    });
+}
+
+/// The remaining manager accepts the report of the crash, and commits it when the quorum returns.
+#[test]
+#[ignore = "waits for several timeouts"]
+fn a_restarted_container_stops_before_its_successor_starts() {
+    let mut c = Cluster::form(2, 0);
+    servers(
+        &c,
+        "db",
+        1,
+        &words(&format!(
+            "{ON_SECOND} --mount src=data,dst=/data --stop-grace-period 5s"
+        )),
+    );
+    c.hosts[0].kill();
+    let crashed = crash(&c.hosts[1], "db");
+    await_restart(&c.hosts[1], &crashed);
+    c.hosts[0].start();
+    eventually("the successor runs", LIMIT, || {
+        let mut now = running(&c.hosts[1], "db");
+        assert!(now.len() < 2, "two writers");
+        now.pop().filter(|id| *id != crashed.0)
+    });
+}
+
+#[test]
+#[ignore = "waits for several timeouts"]
+fn an_unhealthy_replica_restarts_and_resolves_again() {
+    let mut c = Cluster::form(1, 1);
+    ok(&c.hosts[0], "network create -d overlay back");
+    let options = format!(
+        "{ON_SECOND} --network back --mount src=data,dst=/data --health-interval 500ms --health-retries 1"
+    );
+    c.sleepers(
+        0,
+        "db",
+        1,
+        &[words(&options), vec!["--health-cmd", "! rm /sick"]].concat(),
+    );
+    sleeper(&c, "client", "--network back");
+    c.hosts[0].crash();
+    let host = &c.hosts[1];
+    let id = running(host, "db").remove(0);
+    let sick = (id.clone(), pid(host, &id));
+    exec(host, "db", "touch /sick");
+    for count in [0, 1] {
+        eventually("the name follows the replica's health", LIMIT, || {
+            (resolve(host, "client", "tasks.db").len() == count).then_some(())
+        });
+    }
+    await_restart(host, &sick);
+}
