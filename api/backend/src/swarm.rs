@@ -63,6 +63,10 @@ pub trait Swarm: Send + Sync + 'static {
     async fn join(&self, request: JoinRequest) -> Result<()>;
     async fn leave(&self, force: bool) -> Result<()>;
     async fn unlock(&self, request: UnlockRequest) -> Result<()>;
+    /// Starts this node's replicas of a service that wait for a manager because they have data.
+    async fn start_replicas(&self, _service: &str) -> Result<()> {
+        Err(crate::Error::not_implemented("starting replicas"))
+    }
     /// Names a manager's new address. It is used only after mutual TLS has verified it.
     fn suggest_manager(&self, _node: String, _addr: std::net::SocketAddr) -> Result<()> {
         Err(crate::Error::not_implemented("locating managers"))

@@ -27,6 +27,7 @@ pub(super) fn routes() -> Routes {
         .route("/shoal/swarm/backup", post(backup))
         .route("/shoal/swarm/managers", post(suggest_managers))
         .route("/shoal/swarm/restore", post(restore))
+        .route("/shoal/swarm/start-replicas", post(start_replicas))
 }
 
 async fn inspect(State(api): Api) -> Answer {
@@ -77,6 +78,11 @@ async fn suggest_managers(State(api): Api, headers: HeaderMap, body: Body) -> An
     for (node, addr) in managers {
         api.swarm.suggest_manager(node, addr)?;
     }
+    Ok(reply::ok())
+}
+
+async fn start_replicas(State(api): Api, params: Params) -> Answer {
+    api.swarm.start_replicas(params.get("service")).await?;
     Ok(reply::ok())
 }
 

@@ -8,6 +8,7 @@ mod join_token;
 mod lock;
 pub mod role;
 mod spec;
+mod start_replicas;
 mod up;
 mod update;
 mod upgrade;
@@ -106,6 +107,7 @@ pub fn leaves() -> Vec<Leaf> {
         upgrade::leaf(),
         join_token::leaf(),
         update::leaf(),
+        start_replicas::leaf(),
         lock::unlock_leaf(),
         lock::key_leaf(),
         ca::leaf(),

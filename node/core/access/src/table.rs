@@ -262,6 +262,8 @@ pub static RULES: &[Rule] = &[
         .doc("", "tries [new addresses of managers](../operate/recovery.md#changed-addresses), given as `IP:PORT` by node id"),
     post("/shoal/swarm/restore", "swarm", "restore", Admin)
         .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](../operate/backup-files.md#api)"),
+    post("/shoal/swarm/start-replicas", "swarm", "start-replicas", Admin)
+        .doc("service", "starts this node's replicas with data [without the managers](../operate/failures.md#without-managers)"),
 
     get("/plugins", "plugin", "list", Admin),
     get("/shoal/plugins/remote", "plugin", "resolve", Admin).doc("remote", "returns the digest, configuration and privileges of a [plugin](../operate/plugins.md#plugins-in-a-swarm) in its registry"),

@@ -26,6 +26,9 @@ impl Swarm {
         let manager = self.membership().and_then(|membership| membership.manager());
         let mut warnings = manager.map(|manager| manager.warnings()).unwrap_or_default();
         warnings.extend(self.slow_disk_warning());
+        if let Some(membership) = self.membership() {
+            warnings.extend(membership.agent().iter().flat_map(|agent| agent.waiting_tasks()));
+        }
         warnings
     }
 

@@ -254,6 +254,12 @@ impl shoal_api_backend::Swarm for Swarm {
         finish(tokio::spawn(async move { swarm.restore_cluster(request).await })).await
     }
 
+    async fn start_replicas(&self, service: &str) -> Result<()> {
+        let membership = self.membership().ok_or_else(|| self.no_membership())?;
+        let agent = membership.agent().ok_or_else(|| self.no_membership())?;
+        agent.start_replicas(service).await.map_err(Error::conflict)
+    }
+
     fn suggest_manager(&self, node: String, addr: std::net::SocketAddr) -> Result<()> {
         let membership = self.membership().ok_or_else(|| self.no_membership())?;
         let (node, addr) = (node.into(), addr.to_string());

@@ -1,9 +1,9 @@
 //! A node keeps its own replicas running while it reaches no manager.
 
-use crate::across_nodes::{ok, words};
+use crate::across_nodes::{has, ok, words};
 use crate::mesh::{ask, exec, resolve, servers};
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::{Host, eventually, run_ok};
+use shoal_tests_harness::{Host, binary, eventually, run_ok};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -59,6 +59,12 @@ fn await_both_serving(host: &Host) {
     eventually("both replicas respond", LIMIT, || {
         heard.insert(ask(host, &host.address, 8080)?.split(' ').next_back()?.to_owned());
         (heard.len() == 2).then_some(())
+    });
+}
+
+fn await_warning(host: &Host, text: &str) {
+    eventually(text, LIMIT, || {
+        host.api("GET", "/info", None).text().contains(text).then_some(())
     });
 }
 
@@ -139,6 +145,52 @@ fn a_restarted_container_stops_before_its_successor_starts() {
         assert!(now.len() < 2, "two writers");
         now.pop().filter(|id| *id != crashed.0)
     });
+}
+
+#[test]
+#[ignore = "waits for several timeouts"]
+fn after_a_boot_only_stateless_replicas_start_unasked() {
+    let mut c = Cluster::form(1, 1);
+    sleeper(&c, "gone", "--restart-condition any");
+    ok(&c.hosts[0], "service scale -d gone=0");
+    deploy(&c);
+    sleeper(&c, "db", "--mount src=data,dst=/data");
+    sleeper(&c, "api", "--secret key");
+    c.hosts[0].crash();
+    c.hosts[1].shut_down();
+    for is_last in [false, true] {
+        c.hosts[1].start();
+        await_both_serving(&c.hosts[1]);
+        if !is_last {
+            c.hosts[1].crash();
+        }
+    }
+    let host = &c.hosts[1];
+    await_warning(host, "it needs secret key");
+    await_warning(host, "shoal swarm start-replicas db");
+    let shoal = |line: &str, succeeds: bool| {
+        let mut command = host.command(binary("shoal"));
+        let out = command
+            .args(["-H", &host.url()])
+            .args(words(line))
+            .output()
+            .expect("it runs");
+        assert_eq!(out.status.success(), succeeds, "{out:?}");
+        String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned()
+    };
+    has(&shoal("status", false), "shoal swarm start-replicas db");
+    has(&shoal("swarm start-replicas db", false), "two instances");
+    has(
+        &shoal("swarm start-replicas -f api", false),
+        "it needs secret key",
+    );
+    has(&shoal("swarm start-replicas -f gone", false), "no replica");
+    assert_eq!(c.pids(1).len(), 2);
+    shoal("swarm start-replicas -f db", true);
+    await_restart(host, &crash(host, "db"));
+
+    assert_kept(&mut c);
+    eventually("the secret arrives", LIMIT, || running(&c.hosts[1], "api").pop());
 }
 
 #[test]
