@@ -7,6 +7,7 @@ mod data_path;
 mod full_disk;
 mod lookups;
 mod node_fault;
+mod processes;
 mod returning;
 mod undisturbed;
 mod without_managers;

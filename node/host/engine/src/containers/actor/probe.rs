@@ -22,6 +22,8 @@ const LOG_MAX: usize = 5;
 const TIMED_OUT: i64 = -1;
 const NOT_STARTED: i64 = -1;
 const KILLED: i64 = 137;
+/// Starting a check takes so many processes at a time.
+const EXEC_PROCESSES: u64 = 2;
 /// The end of a container is known this long after that of its processes.
 const LAST_BREATH: Duration = Duration::from_millis(100);
 
@@ -121,6 +123,10 @@ pub(super) fn start(
                 // A check that was frozen with its container could not be in time.
                 continue;
             }
+            if could_not_fork(&result) && !is_at_pids_limit(&services.groups, &record) {
+                tracing::warn!(id = %record.id, error = result.output, "could not start a health check");
+                continue;
+            }
             if matches!(result.exit_code, KILLED | NOT_STARTED) {
                 // The container may be exiting: then this task ends with it, and the check did not fail.
                 tokio::time::sleep(LAST_BREATH).await;
@@ -205,6 +211,26 @@ async fn probe(
             )
         }
     }
+}
+
+/// The check got EAGAIN for a new process.
+fn could_not_fork(result: &HealthcheckResult) -> bool {
+    result.exit_code == NOT_STARTED
+        && result
+            .output
+            .to_lowercase()
+            .contains("resource temporarily unavailable")
+}
+
+/// If so, the lack of processes is the container's own fault. Reads in place, since no thread may be available either.
+fn is_at_pids_limit(groups: &ControlGroups, record: &Record) -> bool {
+    let stats = groups.of(record).ok().and_then(|cgroup| cgroup.stats().ok());
+    stats.is_some_and(|stats| {
+        stats
+            .pids
+            .limit
+            .is_some_and(|limit| stats.pids.current + EXEC_PROCESSES > limit)
+    })
 }
 
 /// Sleeps until the container has run for `left`. The time in bounded freezes does not count.
