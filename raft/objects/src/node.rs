@@ -109,6 +109,19 @@ pub struct NodeDescription {
     /// Stored once all managers have `FeatureLevel::V8`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub underlay: Option<Box<Underlay>>,
+    /// Stored under the same condition.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub boot: Option<Box<Boot>>,
+}
+
+/// One boot of the machine that acts as a node.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Boot {
+    /// Lasts across restarts of the daemon, and differs on a copy of the disk.
+    pub id: String,
+    /// The address of the last other machine that showed the node's key, and when, by the swarm's clock. Set by managers.
+    pub refused: Option<(String, Time)>,
 }
 
 /// The IPv4 network around a node. Each list is sorted, and in CIDR notation.

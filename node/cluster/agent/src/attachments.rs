@@ -82,6 +82,7 @@ impl Attachments {
     /// The container's addresses are free again. One that is not attached is no error.
     pub async fn detach(&self, network: &str, container: &str) -> Result<(), CallError> {
         let request = DetachRequest {
+            boot: self.managers.boot.clone(),
             network: network.to_owned(),
             container: container.to_owned(),
         };

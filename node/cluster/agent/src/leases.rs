@@ -125,13 +125,19 @@ impl Leases {
     }
 
     /// Returns the next request and the interval after it, unless no lease is held.
-    fn next_request(&self) -> Option<(RenewLeasesRequest, Duration)> {
+    fn next_request(&self, boot: &str) -> Option<(RenewLeasesRequest, Duration)> {
         let mut held = self.held.lock();
         held.retain(|_, entry| !entry.deadline.is_closed());
         let shortest = held.values().map(|entry| entry.length).min()?;
         let task_ids = held.keys().map(ToString::to_string).collect();
         let interval = renewal_interval(shortest);
-        Some((RenewLeasesRequest { task_ids }, interval))
+        Some((
+            RenewLeasesRequest {
+                task_ids,
+                boot: boot.to_owned(),
+            },
+            interval,
+        ))
     }
 
     /// Records a grant and returns the new deadlines. Responses may arrive out of order.
@@ -188,7 +194,7 @@ impl LeaseRenewal {
                     continue;
                 }
             }
-            let Some((request, interval)) = self.leases.next_request() else {
+            let Some((request, interval)) = self.leases.next_request(&self.managers.boot) else {
                 requests.clear();
                 (preferred, due, waiting_since) = (None, None, None);
                 continue;
@@ -283,8 +289,8 @@ mod tests {
     fn nothing_is_requested_after_the_last_lease_is_dropped() {
         let leases = Leases::new(|_| ());
         let held = leases.hold(&task("a", false), LENGTH);
-        assert_eq!(leases.next_request().unwrap().0.task_ids, ["a"]);
+        assert_eq!(leases.next_request("").unwrap().0.task_ids, ["a"]);
         drop(held);
-        assert!(leases.next_request().is_none());
+        assert!(leases.next_request("").is_none());
     }
 }

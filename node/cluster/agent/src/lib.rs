@@ -14,6 +14,7 @@
 
 mod agent;
 mod attachments;
+mod boot;
 mod data_path;
 mod executor;
 mod fetch_ahead;

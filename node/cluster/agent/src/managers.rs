@@ -55,6 +55,8 @@ impl Default for Known {
 pub(crate) struct Managers {
     /// This node. Its own manager is reached by another way than others reach it by.
     me: NodeId,
+    /// The id of this boot, for the calls that they accept from only one machine.
+    pub boot: String,
     path: PathBuf,
     known: watch::Sender<Known>,
     /// The address at which a manager was found last while this node had no session.
@@ -78,6 +80,7 @@ impl Managers {
         }
         Self {
             me,
+            boot: crate::boot::id(dir),
             path,
             known: watch::Sender::new(known),
             found: watch::Sender::new(None),

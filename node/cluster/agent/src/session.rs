@@ -243,6 +243,11 @@ impl Session {
         description.issuer_public_key = issuer.public_key;
         description.trust_root = self.credentials.root_pem();
         description.set_feature_level(FeatureLevel::CURRENT);
+        description
+            .boot
+            .get_or_insert_default()
+            .id
+            .clone_from(&self.managers.boot);
         description.data_path_addr = self.data_path_addr.borrow().clone();
         description.images_addr = self.images_addr.borrow().clone().unwrap_or_default();
         // Only maps with keys that are no strings can fail to encode, and there is none in a description.

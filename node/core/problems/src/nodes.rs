@@ -15,6 +15,8 @@ const REBOOT_TIME: Duration = Duration::from_secs(300);
 const RETURN_TIME: Duration = Duration::from_secs(20);
 /// A node that becomes ready this soon after its creation has joined, not returned.
 const JOIN_TIME: Duration = Duration::from_secs(10);
+/// A clone stops calling once it is refused, so it is listed for this long.
+const CLONE_NOTICE: Duration = Duration::from_secs(3600);
 
 /// Whether the node has just shut down cleanly, or has just returned. Failures to reach it are then expected.
 pub(crate) fn is_rebooting(node: &Node, now: Now) -> bool {
@@ -75,9 +77,21 @@ pub(crate) fn problems(
         .conditions
         .iter()
         .filter(|_| node.status.state != NodeState::Down);
-    let all = state.into_iter().chain(conditions.map(host::condition));
+    let all = state
+        .into_iter()
+        .chain(cloned(node, now))
+        .chain(conditions.map(host::condition));
     all.map(|found| host::on_node(found, node.id.as_str(), node.display_name()))
         .collect()
+}
+
+fn cloned(node: &Node, now: Now) -> Option<Problem> {
+    let (addr, at) = node.description.boot.as_ref()?.refused.as_ref()?;
+    let reason = format!("a second machine at {addr} has this node's key, and was refused");
+    (now.clock.since(*at) < CLONE_NOTICE).then(|| Problem {
+        hint: "delete that machine, or run shoal swarm leave on it".into(),
+        ..host::about(NODE_CLONED.0, NODE_CLONED.because(reason))
+    })
 }
 
 fn down(node: &Node, now: Now) -> Problem {

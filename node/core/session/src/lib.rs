@@ -9,6 +9,7 @@
 //! All timeouts are in [`Timing`]. Never a clock, a socket or a random source: `now` is the host's uptime, and `random` a number
 //! from 0 to 1. Called by `node/cluster/agent`, `node/cluster/manager` and `tests/sim`.
 
+pub mod boot;
 mod orders;
 mod pulse;
 pub mod relay;

@@ -39,6 +39,7 @@ impl Ca for Service {
         };
         // They are stored from the node's session, which bounds them.
         description.conditions = Vec::new();
+        description.boot = None;
         let granted = authority::admit(
             &manager.ledger,
             &request.csr_pem,

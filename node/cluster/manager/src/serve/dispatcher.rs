@@ -97,7 +97,8 @@ impl Dispatcher for Service {
         let (caller, manager) = self.0.known_caller(request.extensions()).await?;
         // A stale replica could grant a lease after the leader has begun to wait for its end.
         let state = manager.ledger.current().await.map_err(to_status)?;
-        let mut task_ids = request.into_inner().task_ids;
+        let RenewLeasesRequest { mut task_ids, boot } = request.into_inner();
+        session::check_boot(&state, &caller.node, &boot)?;
         task_ids.retain(|task| lease::may_renew(&state, &caller.node, &task.as_str().into()));
         Ok(Response::new(RenewLeasesResponse { task_ids }))
     }
@@ -196,6 +197,8 @@ impl Dispatcher for Service {
     async fn detach(&self, request: Request<DetachRequest>) -> Result<Response<DetachResponse>, Status> {
         let (caller, manager) = self.0.known_caller(request.extensions()).await?;
         let request = request.into_inner();
+        // A clone knows the original's containers, and finds them stopped.
+        session::check_boot(&manager.ledger.state(), &caller.node, &request.boot)?;
         let control = Control { manager };
         control
             .detach(&caller.node, &request.network.into(), &request.container)

@@ -3,6 +3,7 @@
 use crate::ledger::WriteError;
 use crate::manager::Manager;
 use crate::{authority, conditions};
+use shoal_node_core_session::boot;
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::node::Underlay;
@@ -22,27 +23,30 @@ pub(super) struct Described {
     _writing: AbortOnDropHandle<()>,
 }
 
+pub(super) fn decode(encoded: &[u8]) -> Result<Arc<NodeDescription>, Status> {
+    let mut description: NodeDescription =
+        codec::decode(encoded).map_err(|e| Status::invalid_argument(e.to_string()))?;
+    conditions::bound(&mut description.conditions);
+    Ok(Arc::new(description))
+}
+
 impl Described {
     pub fn new(
         manager: &Arc<Manager>,
         caller: &Identity,
-        encoded: &[u8],
+        description: Arc<NodeDescription>,
         addr: &str,
-    ) -> Result<Self, Status> {
-        let mut description: NodeDescription =
-            codec::decode(encoded).map_err(|e| Status::invalid_argument(e.to_string()))?;
-        conditions::bound(&mut description.conditions);
-        let description = Arc::new(description);
+    ) -> Self {
         let writing = keep_stored(
             manager.clone(),
             caller.clone(),
             description.clone(),
             addr.to_owned(),
         );
-        Ok(Self {
+        Self {
             description,
             _writing: AbortOnDropHandle::new(tokio::spawn(writing)),
-        })
+        }
     }
 }
 
@@ -58,6 +62,7 @@ async fn keep_stored(
             known.description.conditions != conditions::with_reported(&state, known, &description.conditions)
                 || known.description.daemon_ports != daemon_ports(&state, known, &description)
                 || known.description.underlay != underlay(&state, known, &description)
+                || known.description.boot != boot::stored(&state, known, &description)
         })
     };
     // Boxed, because this task lasts as long as the session.
@@ -107,6 +112,9 @@ async fn write(manager: &Manager, caller: &Identity, description: &NodeDescripti
     loop {
         let state = manager.ledger.state();
         let Some(known) = state.node(&node) else { return };
+        if boot::rival(&state, &node, boot::id(description)).is_some() {
+            return;
+        }
         let confirms = authority::confirms(known, &caller.serial);
         let mut changed = Node::clone(known);
         conditions::set(
@@ -117,10 +125,12 @@ async fn write(manager: &Manager, caller: &Identity, description: &NodeDescripti
             conditions: std::mem::take(&mut changed.description.conditions),
             daemon_ports: daemon_ports(&state, known, description),
             underlay: underlay(&state, known, description),
+            boot: boot::stored(&state, known, description),
             ..description.clone()
         };
         if changed.description.daemon_ports != known.description.daemon_ports
             || changed.description.underlay != known.description.underlay
+            || changed.description.boot != known.description.boot
         {
             changed.mark_changed();
         }

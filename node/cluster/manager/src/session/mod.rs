@@ -1,9 +1,12 @@
 //! One agent's session: sends its node's assignments from this manager's replica, and forwards its reports to the leader.
 
+mod admission;
 mod barrier;
 mod description;
 mod feeds;
 mod messages;
+
+pub(crate) use admission::check_boot;
 
 use crate::authority::rotation;
 use crate::dispatch::sessions::{Entry, Out};
@@ -19,10 +22,11 @@ use shoal_api_wire::removed;
 use shoal_node_core_cluster::assignments::{self, Set};
 use shoal_node_core_cluster::concern::Topic;
 use shoal_node_core_cluster::liveness;
+use shoal_node_core_session::boot;
 use shoal_node_core_session::relay::Signal;
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{TaskId, TaskStatus, codec};
+use shoal_raft_objects::{NodeDescription, NodeId, TaskId, TaskStatus, codec};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,24 +58,24 @@ pub(crate) async fn run(
         Some((ip, _)) if node == me.node => ip.trim_matches(['[', ']']).to_owned(),
         _ => addr,
     };
-    // The leader must know where the session is, to excuse the node's silence if this manager fails.
-    let admitted = tokio::select! {
+    let opened = tokio::select! {
         biased;
         () = out.closed() => return,
-        () = manager.stop.cancelled() => false,
-        delivered = manager.heartbeats.deliver(&node, Signal::Alive) => delivered,
+        () = manager.stop.cancelled() => Err(Status::unavailable("this manager is stopping")),
+        // Boxed, because this task lasts as long as the session.
+        opened = Box::pin(open(&manager, &node, &addr, &mut incoming)) => opened,
     };
-    if !admitted {
-        let _ = out
-            .send(Err(Status::unavailable(
-                "this manager is not in contact with the leader",
-            )))
-            .await;
-        return;
-    }
+    let description = match opened {
+        Ok(description) => description,
+        Err(status) => {
+            let _ = out.send(Err(status)).await;
+            return;
+        }
+    };
     let entry = manager.sessions.open(&node, out.clone());
     let mut session = Session {
         manager: manager.clone(),
+        described: Described::new(&manager, &caller, description, &addr),
         caller,
         out,
         sent: Set::default(),
@@ -83,7 +87,6 @@ pub(crate) async fn run(
         overview_index: None,
         grace: Duration::ZERO,
         welcome: None,
-        described: None,
         complete: false,
         renewing: false,
         last_sent: 0,
@@ -104,6 +107,30 @@ pub(crate) async fn run(
     }
 }
 
+/// Reads the Hello and admits its sender. Returns the node's description.
+async fn open(
+    manager: &Manager,
+    node: &NodeId,
+    addr: &str,
+    incoming: &mut Streaming<FromAgent>,
+) -> Result<Arc<NodeDescription>, Status> {
+    let first = tokio::time::timeout(manager.heartbeats.timing().hello_timeout(), incoming.message())
+        .await
+        .map_err(|_| Status::deadline_exceeded("timed out waiting for Hello"))??;
+    let Some(from_agent::Message::Hello(hello)) = first.and_then(|m| m.message) else {
+        return Err(Status::invalid_argument("a session must begin with Hello"));
+    };
+    let description = description::decode(&hello.description)?;
+    admission::admit(manager, node, &description, addr).await?;
+    // The leader must know where the session is, to excuse the node's silence if this manager fails.
+    match manager.heartbeats.deliver(node, Signal::Alive).await {
+        true => Ok(description),
+        false => Err(Status::unavailable(
+            "this manager is not in contact with the leader",
+        )),
+    }
+}
+
 struct Session {
     manager: Arc<Manager>,
     caller: Identity,
@@ -118,7 +145,7 @@ struct Session {
     overview_index: Option<u64>,
     grace: Duration,
     welcome: Option<Welcome>,
-    described: Option<Described>,
+    described: Described,
     complete: bool,
     renewing: bool,
     /// The number of the last assignments that were sent: the log index they are of, or more, so that each has its own.
@@ -138,16 +165,6 @@ impl Session {
         entry: &Arc<Entry>,
         addr: &str,
     ) -> Result<(), Status> {
-        let first = tokio::time::timeout(
-            self.manager.heartbeats.timing().hello_timeout(),
-            incoming.message(),
-        )
-        .await
-        .map_err(|_| Status::deadline_exceeded("timed out waiting for Hello"))??;
-        let Some(from_agent::Message::Hello(hello)) = first.and_then(|m| m.message) else {
-            return Err(Status::invalid_argument("a session must begin with Hello"));
-        };
-        self.described(&hello.description, addr)?;
         self.update(entry).await?;
         let mut heard = Instant::now();
         // What is recomputed for each change takes its time when there is much of it; changes meanwhile are taken together.
@@ -203,7 +220,10 @@ impl Session {
                 self.send(from_manager::Message::Acked(Acked { sequence }))
                     .await?;
             }
-            Some(from_agent::Message::Describe(describe)) => self.described(&describe.description, addr)?,
+            Some(from_agent::Message::Describe(describe)) => {
+                let description = description::decode(&describe.description)?;
+                self.described = Described::new(&self.manager, &self.caller, description, addr);
+            }
             Some(from_agent::Message::Applied(applied)) => {
                 let is_acknowledged = |sent: &&(u64, u64)| sent.0 <= applied.index;
                 let count = self.unacknowledged.iter().take_while(is_acknowledged).count();
@@ -272,12 +292,13 @@ impl Session {
             }
             return Err(Status::unavailable("this manager does not know the node yet"));
         };
+        check_boot(state, &node.id, boot::id(&self.described.description))?;
         let welcome = messages::welcome(state, &node.id, self.grace);
         let mut outdated = node.role != self.caller.role;
         if self.welcome.as_ref() != Some(&welcome) {
             // The roots are part of the welcome, so they can only have changed with it.
-            if let (Some(cluster), Some(described)) = (state.cluster(), &self.described) {
-                outdated |= rotation::is_behind(&cluster.ca, &described.description);
+            if let Some(cluster) = state.cluster() {
+                outdated |= rotation::is_behind(&cluster.ca, &self.described.description);
             }
             self.send(from_manager::Message::Welcome(welcome.clone())).await?;
             self.welcome = Some(welcome);
@@ -364,10 +385,5 @@ impl Session {
             .send(Ok(message))
             .await
             .map_err(|_| Status::cancelled("the agent has disconnected"))
-    }
-
-    fn described(&mut self, description: &[u8], addr: &str) -> Result<(), Status> {
-        self.described = Some(Described::new(&self.manager, &self.caller, description, addr)?);
-        Ok(())
     }
 }

@@ -6,7 +6,7 @@ use shoal_api_types::Filters;
 use shoal_api_wire::ca::RenewRequest;
 use shoal_api_wire::ca::ca_client::CaClient;
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
-use shoal_api_wire::dispatcher::{FromAgent, Hello, from_agent};
+use shoal_api_wire::dispatcher::{FromAgent, Hello, RenewLeasesRequest, from_agent};
 use shoal_api_wire::membership::membership_client::MembershipClient;
 use shoal_api_wire::membership::{HeardRequest, HeardResponse, ProposeRequest};
 use shoal_api_wire::{channel, removed};
@@ -54,8 +54,14 @@ async fn tell(from: &Node, to: &Node, raft_id: u64, alive: &[&str]) -> Result<He
 
 /// Opens a session in the name of `from` and answers how it began.
 async fn session(from: &Node, to: &Node) -> Result<(), Status> {
+    let state = to.swarm.replica().unwrap().state;
+    let known = state.node(&credentials(from).identity().node).unwrap();
+    let description = NodeDescription {
+        boot: known.description.boot.clone(),
+        ..Default::default()
+    };
     let hello = Hello {
-        description: codec::encode(&NodeDescription::default()).unwrap().into(),
+        description: codec::encode(&description).unwrap().into(),
     };
     let hello = FromAgent {
         message: Some(from_agent::Message::Hello(hello)),
@@ -272,4 +278,23 @@ async fn no_certificate_of_a_removed_manager_is_of_use() {
     for node in [first, second, third] {
         node.swarm.shutdown().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_boot_gets_no_leases() {
+    let manager = Node::init("m1").await;
+    let worker = Node::worker_of("w1", &manager).await;
+    eventually("the renewal is refused", || async {
+        let request = RenewLeasesRequest {
+            boot: "another".into(),
+            ..Default::default()
+        };
+        let response = DispatcherClient::new(dial(&worker, &manager))
+            .renew_leases(request)
+            .await;
+        response.is_err_and(|status| status.message().contains("another boot"))
+    })
+    .await;
+    worker.swarm.shutdown().await;
+    manager.swarm.shutdown().await;
 }

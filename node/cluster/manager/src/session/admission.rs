@@ -1,0 +1,118 @@
+//! Admits a node's new boot, and refuses a second machine with its key. The rules are in `core/session::boot`.
+
+use crate::images::queries::{gather, request};
+use crate::manager::Manager;
+use shoal_api_backend::Error;
+use shoal_api_wire::dispatcher::ImageQueryKind;
+use shoal_api_wire::removed;
+use shoal_node_core_cluster::host_probes::Round;
+use shoal_node_core_session::boot;
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{Node, NodeDescription, NodeId, NodeState, Write};
+use std::time::Duration;
+use tonic::Status;
+
+/// The time that the admitted boot has to respond. Only a session that its manager has not yet seen end takes so long.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(1);
+const HOST_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// Fails if another boot than the caller's is admitted as `node`.
+pub(crate) fn check_boot(state: &State, node: &NodeId, caller: &str) -> Result<(), Status> {
+    match boot::rival(state, node, caller) {
+        Some(_) => Err(Status::unavailable(
+            "another boot of this node had the last session",
+        )),
+        None => Ok(()),
+    }
+}
+
+/// On success, this replica has the caller's boot or none.
+pub(super) async fn admit(
+    manager: &Manager,
+    node: &NodeId,
+    reported: &NodeDescription,
+    addr: &str,
+) -> Result<(), Status> {
+    let (ledger, caller) = (&manager.ledger, boot::id(reported));
+    if boot::rival(&ledger.state(), node, caller).is_none() {
+        return Ok(());
+    }
+    let unavailable = |error: Error| Status::unavailable(error.message);
+    if *node == ledger.consensus().me().node {
+        // A manager's clone must not judge itself. It receives no entries, so it cannot read past this one.
+        ledger
+            .write(Vec::new())
+            .await
+            .map_err(|error| unavailable(error.into()))?;
+    }
+    let state = ledger.current().await.map_err(unavailable)?;
+    let Some(rival) = boot::rival(&state, node, caller) else {
+        return Ok(());
+    };
+    let mut is_clone = rival.status.state != NodeState::Down && agent_responds(manager, node).await;
+    if !is_clone && boot::yields_to_host(rival, reported, addr) {
+        match host_responds(manager, &state, node).await {
+            Some(true) => {
+                let why = format!(
+                    "another machine with this node's key still responds at {}",
+                    rival.data_path()
+                );
+                return Err(Status::already_exists(why));
+            }
+            Some(false) => {}
+            // After an outage of the managers, the original may be about to connect.
+            None => {
+                tokio::time::sleep(AGENT_TIMEOUT).await;
+                is_clone = agent_responds(manager, node).await;
+            }
+        }
+    }
+    let record = ledger.change(|state| {
+        // The caller tries several managers at once, so the response may have been its own.
+        let is_same = |id: &str| id == boot::id(&rival.description);
+        let Some(known) = state
+            .node(node)
+            .filter(|known| is_same(boot::id(&known.description)))
+        else {
+            return Ok((Vec::new(), false));
+        };
+        let mut changed = Node::clone(known);
+        match &mut changed.description.boot {
+            Some(stored) if is_clone => stored.refused = Some((addr.to_owned(), ledger.now().clock)),
+            stored => *stored = boot::admitted(reported),
+        }
+        changed.mark_changed();
+        let write = Write::Update {
+            object: changed.into(),
+            touched: known.meta.touched,
+        };
+        Ok((vec![write], is_clone))
+    });
+    if record.await.map_err(unavailable)? {
+        tracing::warn!(%node, addr, "refused a second machine with a node's key");
+        return Err(removed::duplicate(rival.display_name(), &rival.status.addr));
+    }
+    check_boot(&ledger.current().await.map_err(unavailable)?, node, caller)
+}
+
+/// Sends the cheapest query that reaches a session on any manager.
+async fn agent_responds(manager: &Manager, node: &NodeId) -> bool {
+    let query = request(ImageQueryKind::Local, "", vec![node.to_string()], AGENT_TIMEOUT);
+    !gather(&manager.images, &query, |_| ()).await.is_empty()
+}
+
+/// `None` if no node could probe it.
+async fn host_responds(manager: &Manager, state: &State, node: &NodeId) -> Option<bool> {
+    let round = Round::of_suspects(
+        state,
+        &manager.ledger.consensus().me().node,
+        std::slice::from_ref(node),
+        0,
+    );
+    let mut responds = None;
+    manager
+        .witnesses
+        .probe(&round, HOST_TIMEOUT, |_, replied| responds = Some(replied))
+        .await;
+    responds
+}
