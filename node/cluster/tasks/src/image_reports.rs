@@ -46,9 +46,10 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
         ImageQueryKind::Fetch => {
             let (images, id, service) = (runner.images.clone(), query.name.clone(), query.service.clone());
             let others = Arc::new(PeerNodes::new(runner.peers()));
+            let auth = decode(&query.auth);
             tokio::spawn(async move {
                 images.remove_obsolete_project_files().await;
-                if let Err(error) = images.bring(&id, None, others, &service).await {
+                if let Err(error) = images.bring(&id, auth, others, &service).await {
                     tracing::warn!(image = id, %error, "could not prefetch the image of a service");
                 }
             });
@@ -59,6 +60,11 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
 
 /// What this node has under `name`.
 fn local(runner: &TaskRunner, name: &str) -> ImageReport {
+    let by_digest = name
+        .contains('@')
+        .then(|| runner.images.find(name).ok())
+        .flatten();
+    let name = by_digest.as_ref().map_or(name, |image| image.id.as_str());
     let Some(info) = runner.images.tag_info(image_name(name)) else {
         return ImageReport::default();
     };

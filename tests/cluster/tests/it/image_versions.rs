@@ -259,3 +259,55 @@ fn mixed_builds_run_one_image_and_roll_back_to_it() {
     ok(&c.hosts[0], "service rollback -d web");
     await_all(&c, "web", &first);
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn spare_copies_of_both_versions_follow_the_nodes() {
+    let mut c = Cluster::form(1, 1);
+    let [old, new] = [1, 2].map(|version| build(&c.hosts[1], &format!("app:{version}"), version));
+    // By id, as `stack deploy` names a build.
+    ok(
+        &c.hosts[0],
+        &format!("service create -d --name web --replicas 0 {QUICK} {old} sleep 1000"),
+    );
+    update(&c, &format!("--image {new}"));
+    let await_copies = |host: &Host| {
+        eventually("it has both versions", SOON, || {
+            (id(host, &old) == old && id(host, &new) == new).then_some(())
+        });
+    };
+    await_copies(&c.hosts[0]);
+
+    c.hosts[1].crash();
+    let mut added = c.world.host();
+    added.start();
+    let token = ok(&c.hosts[0], "swarm join-token -q worker");
+    ok(
+        &added,
+        &format!("swarm join --token {token} {}:2377", c.hosts[0].address),
+    );
+    await_copies(&added);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_replica_survives_its_node_and_its_registry() {
+    let mut c = Cluster::form_with(1, 2, INSECURE);
+    let (ci, registry) = outside(&mut c);
+    let tag = registry.name("app:latest");
+    let image = publish(&ci, &tag, 1);
+    ok(
+        &c.hosts[0],
+        &format!("service create -d --name web --constraint node.role==worker {QUICK} {tag} sleep 1000"),
+    );
+    c.await_running(0, "web", 1, SOON);
+    let (lost, other) = if c.pids(1).is_empty() { (2, 1) } else { (1, 2) };
+    eventually("a second node has it", SOON, || {
+        (id(&c.hosts[other], &image) == image).then_some(())
+    });
+    drop(registry);
+    c.world.set_link(&c.hosts[lost], false);
+    c.hosts[lost].crash();
+    eventually("it runs there", SOON, || c.pids(other).pop_first());
+    assert_eq!(id(&c.hosts[0], &image), "");
+}

@@ -38,13 +38,6 @@ pub(super) async fn resolve(
     let reports = query_nodes(resolver, image_of(spec), timeouts).await?;
     let state = resolver.ledger.state();
     let resolution = Resolution::new(&state, &service.id, spec, &reports);
-    for (id, nodes) in resolution.standby_copies(&state, spec) {
-        let fetch = QueryImageRequest {
-            service: service.id.to_string(),
-            ..request(ImageQueryKind::Fetch, &id, nodes, timeouts.query)
-        };
-        query(resolver, &fetch).await;
-    }
     let registry = match resolution.needs_registry() {
         true => Some(query_registry(resolver, spec, timeouts.registry?).await),
         false => None,

@@ -1,7 +1,7 @@
 //! Resolves the image names of services. `core/cluster::images` decides; this module queries the nodes and stores the result.
 //!
 //! A request that deploys a name tries for a moment (`deploy`). What it cannot resolve is stored as pending, and the leader
-//! continues in the background (`background`).
+//! continues in the background (`background`). It also maintains spare copies of what services need (`spares`).
 
 mod adopt;
 pub(crate) mod background;
@@ -10,6 +10,7 @@ mod lookup;
 pub(crate) mod project_files;
 pub(crate) mod queries;
 mod slow_registries;
+pub(crate) mod spares;
 mod trust;
 
 use crate::dispatch::Sessions;

@@ -41,6 +41,7 @@ pub(crate) async fn run(manager: Arc<Manager>, certificates: Option<Arc<dyn Lead
                 over.run_until_cancelled(certificates),
                 addresses::run(&manager, over.clone()),
                 crate::images::background::run(&manager.images, over.clone()),
+                over.run_until_cancelled(crate::images::spares::run(&manager.images)),
                 crate::moves::run(&manager),
                 manager
                     .stop

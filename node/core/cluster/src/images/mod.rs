@@ -5,14 +5,13 @@ pub(crate) mod ahead;
 mod describe;
 mod needed;
 mod resolve;
-mod standby;
+pub mod spares;
 #[cfg(test)]
 mod tests;
 
 pub use describe::describe;
 pub use needed::{needed_by_node, needed_by_services};
 pub use resolve::Resolution;
-pub use standby::standby_nodes;
 
 use crate::keys::{Key, may_receive};
 use crate::scheduler::filter::platform::runs_architecture;

@@ -3,20 +3,24 @@
 use super::id_digits;
 use crate::task::{is_desired, is_over};
 use shoal_node_core_host::project_files;
-use shoal_raft_objects::{NodeId, ServiceImage, TaskSpec, image_key, image_of};
+use shoal_raft_objects::{NodeId, Service, ServiceImage, TaskSpec, image_key, image_of};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
 /// Those of `images` (ids and names) that the current or the previous version of a service has.
 pub fn needed_by_services(state: &State, images: &[String]) -> Vec<String> {
     let mut needed = Needed::default();
-    for service in state.services().iter() {
-        needed.add(&service.spec.task_template, service.image.as_deref());
-        if let Some(previous) = &service.previous_spec {
-            needed.add(&previous.task_template, service.previous_image.as_deref());
-        }
+    for (spec, image) in state.services().iter().flat_map(|service| versions(service)) {
+        needed.add(spec, image);
     }
     needed.among(images)
+}
+
+/// The current version, and the one to which a rollback returns.
+pub(super) fn versions(service: &Service) -> impl Iterator<Item = (&TaskSpec, Option<&ServiceImage>)> {
+    let previous = service.previous_spec.as_ref();
+    let previous = previous.map(|spec| (&spec.task_template, service.previous_image.as_deref()));
+    std::iter::once((&service.spec.task_template, service.image.as_deref())).chain(previous)
 }
 
 /// Those of `images` that a task on `node` is to run, now, after an update or after a promotion.

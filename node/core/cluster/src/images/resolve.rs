@@ -5,14 +5,11 @@ use super::{id_digits, is_trusted, may_run};
 use crate::mesh;
 use crate::scheduler::filter::platform::runs_architecture;
 use shoal_raft_objects::{
-    FeatureLevel, ImageReport, Node, NodeId, PlatformImage, ResolvedImage, Role, ServiceId, ServiceImage,
-    TagOrigin, TaskSpec, Time, image_of,
+    ImageReport, Node, NodeId, PlatformImage, ResolvedImage, Role, ServiceId, ServiceImage, TagOrigin,
+    TaskSpec, Time, image_of,
 };
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
-
-/// Nodes that should have a build before one of them fails.
-pub(super) const COPIES: usize = 3;
 
 /// What the nodes have under the name of a service's image.
 pub struct Resolution {
@@ -22,7 +19,6 @@ pub struct Resolution {
     /// The first choice, for the platforms that have one.
     built: Vec<PlatformImage>,
     needs_registry: bool,
-    responders: Vec<NodeId>,
 }
 
 struct Candidate {
@@ -89,36 +85,12 @@ impl Resolution {
             name: name.to_owned(),
             candidates,
             built,
-            responders: reports.keys().cloned().collect(),
         }
     }
 
     /// Whether a node that may run the service has no image of the first choice.
     pub fn needs_registry(&self) -> bool {
         self.needs_registry
-    }
-
-    /// For each chosen build, its id and the nodes that shall copy it at once: no registry has it, and the service must
-    /// survive the loss of a node.
-    pub fn standby_copies(&self, state: &State, spec: &TaskSpec) -> Vec<(String, Vec<String>)> {
-        let copies = self.built.iter().map(|built| {
-            let holders = self.candidates.iter().filter(|c| c.image.id == built.id);
-            let holders: Vec<&NodeId> = holders.map(|c| &c.image.node).collect();
-            let others = self.responders.iter().filter(|id| !holders.contains(id));
-            let mut others: Vec<_> = others
-                .filter_map(|id| state.node(id))
-                .filter(|node| may_run(node, spec) && runs_architecture(node, &built.architecture))
-                .filter(|node| node.description.feature_level() >= FeatureLevel::V2)
-                .collect();
-            // A node with another image of that name probably has most of the layers.
-            others.sort_by_key(|node| !self.candidates.iter().any(|c| c.image.node == node.id));
-            let nodes = others
-                .iter()
-                .take(COPIES.saturating_sub(holders.len()))
-                .map(|node| node.id.to_string());
-            (built.id.clone(), nodes.collect::<Vec<_>>())
-        });
-        copies.filter(|(_, nodes)| !nodes.is_empty()).collect()
     }
 
     /// `registry` is the registry's current digest or the error of the query; `None` if it was not needed.

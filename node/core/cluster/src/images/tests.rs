@@ -318,18 +318,22 @@ fn a_node_needs_only_the_images_of_its_tasks() {
 
 #[test]
 fn other_nodes_of_its_architecture_get_a_copy_of_a_build() {
-    let reports = [
-        has("m", "old", Built, 1),
-        has("a", "new", Built, 2),
-        ("b".into(), ImageReport::default()),
-    ]
-    .into();
-    for (architecture, nodes) in [("x86_64", "m b"), ("aarch64", "m")] {
-        let state = cluster(true, architecture);
-        let resolution = Resolution::new(&state, &"s".into(), &spec("app"), &reports);
-        assert_eq!(
-            resolution.standby_copies(&state, &spec("app")),
-            [("new".to_owned(), nodes.split(' ').map(String::from).collect())]
-        );
+    let id = format!("sha256:{}", "a".repeat(64));
+    let lacks = |node: &str| (node.into(), ImageReport::default());
+    let reports = [lacks("m"), has("a", &id, Built, 2), lacks("b")].into();
+    for (architecture, expected) in [("x86_64", "b m"), ("aarch64", "m")] {
+        let mut state = cluster(true, architecture);
+        let mut service = Service {
+            id: "s".into(),
+            ..Service::default()
+        };
+        service.spec.task_template = spec(&id);
+        apply(&mut state, Write::Create(service.into()));
+        let needs = spares::needs(&state);
+        let nodes = needs[&id].fetchers(&state, &id, &reports).unwrap();
+        let mut nodes: Vec<_> = nodes.iter().map(|node| node.id.as_str()).collect();
+        nodes.sort_unstable();
+        assert_eq!(nodes.join(" "), expected);
+        assert!(needs[&id].fetchers(&state, &id, &[lacks("m")].into()).is_none());
     }
 }
