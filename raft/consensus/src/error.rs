@@ -24,6 +24,20 @@ impl StartError {
         matches!(self, StartError::Log(rocks::Error::Open { source, .. }) if source.as_ref().contains("/LOCK: "))
     }
 
+    /// Stored records fail their checks, so no retry helps. RocksDB's and the log's errors pass through openraft as text only.
+    pub fn is_damaged(&self) -> bool {
+        let cause = match self {
+            StartError::Log(rocks::Error::Hole { .. }) => return true,
+            StartError::Log(rocks::Error::Open { source, .. }) => source.to_string(),
+            StartError::Log(rocks::Error::Read { source, .. }) | StartError::Snapshot(source) => {
+                source.to_string()
+            }
+            StartError::Raft(text) => text.clone(),
+            _ => return false,
+        };
+        !self.is_disk_full() && (cause.contains("Corruption: ") || cause.contains(" is damaged"))
+    }
+
     /// It starts once the disk has room.
     pub fn is_disk_full(&self) -> bool {
         match self {

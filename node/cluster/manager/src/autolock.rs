@@ -37,6 +37,8 @@ pub enum AutolockError {
 pub struct Autolock {
     files: Files,
     log_key_file: PathBuf,
+    /// That of a damaged log which was set aside. It would reveal what the lock protects.
+    damaged_key_file: PathBuf,
     /// Asks this node's agent for a new certificate, with a new key.
     renew: Box<dyn Fn() + Send + Sync>,
     /// One change at a time.
@@ -45,10 +47,11 @@ pub struct Autolock {
 }
 
 impl Autolock {
-    pub fn new(files: Files, log_dir: &Path, renew: Box<dyn Fn() + Send + Sync>) -> Self {
+    pub fn new(files: Files, log_dir: &Path, damaged_dir: &Path, renew: Box<dyn Fn() + Send + Sync>) -> Self {
         Self {
             files,
             log_key_file: DataKey::path(log_dir),
+            damaged_key_file: DataKey::path(damaged_dir),
             renew,
             changing: Arc::default(),
             cluster_changed: Arc::default(),
@@ -89,8 +92,12 @@ impl Autolock {
         let key = wanted(ledger.current().await?)?;
         let locks = held.is_none() && key.is_some();
         let (files, log_key_file) = (self.files.clone(), self.log_key_file.clone());
+        let damaged_key_file = self.damaged_key_file.clone();
         tokio::task::spawn_blocking(move || {
             let _alone = alone;
+            if key.is_some() && damaged_key_file.exists() {
+                erase(&damaged_key_file)?;
+            }
             apply(&files, &log_key_file, key)
         })
         .await??;

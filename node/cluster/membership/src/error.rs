@@ -1,4 +1,4 @@
-//! Errors of a node's membership. The constants are Docker's texts.
+//! Errors of a node's membership. The constants are Docker's texts, where it has one.
 
 use shoal_api_backend::Error;
 use shoal_raft_consensus::StartError;
@@ -13,6 +13,8 @@ pub(crate) const WORKER: &str = "This node is not a swarm manager. Worker nodes 
                                  Please run this command on a manager node or promote the current node to a manager.";
 pub(crate) const ALREADY: &str = "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another \
                                   one.";
+pub(crate) const LEAVE_CLOSED_LOG: &str = "This node is a manager that could not open its Raft log. Leaving erases that log. Use `--force` \
+                                           to ignore this message.";
 pub(crate) const NOT_PART: &str = "This node is not part of a swarm";
 
 /// Why this node could not join or leave a cluster, or resume its membership.
@@ -40,6 +42,10 @@ pub enum SwarmError {
     Locked,
     #[error("could not start the manager: {0}")]
     Consensus(#[from] StartError),
+    #[error(
+        "this manager's Raft log is damaged, so it runs as a worker: {0}; fix: start the other managers, whose quorum sends it a new log; without them, recover the swarm on another manager or from a backup"
+    )]
+    DamagedLog(String),
     #[error("cannot listen on {addr}: {source}")]
     Listen { addr: String, source: std::io::Error },
     #[error("could not start the agent: {0}")]

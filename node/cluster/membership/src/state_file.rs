@@ -75,6 +75,30 @@ impl Home {
         self.root.join("raft")
     }
 
+    /// The last damaged log that was replaced.
+    pub fn damaged_raft(&self) -> PathBuf {
+        self.root.join("raft.damaged")
+    }
+
+    /// Only after a quorum has removed the log's owner from Raft. It may be repeated.
+    pub fn set_raft_aside(&self) -> Result<(), SwarmError> {
+        let path = self.raft();
+        if self.is_raft_set_aside() {
+            return Ok(());
+        }
+        self.remove_damaged_raft()?;
+        file::rename(&path, &self.damaged_raft()).map_err(|source| SwarmError::File { path, source })
+    }
+
+    /// No log has followed the damaged one yet.
+    pub fn is_raft_set_aside(&self) -> bool {
+        !self.raft().exists() && self.damaged_raft().exists()
+    }
+
+    pub fn remove_damaged_raft(&self) -> Result<(), SwarmError> {
+        remove(&self.damaged_raft())
+    }
+
     /// Where a recovery writes the log of the manager `id`. It counts once the state file names that id.
     pub fn next_raft(&self, id: RaftId) -> PathBuf {
         self.next_rafts().join(id.0.to_string())

@@ -72,6 +72,7 @@ impl Watch {
         let is_manager = membership.credentials.identity().role == Role::Manager;
         match membership.manager() {
             Some(manager) if is_manager => self.manager(membership, parts, manager).await,
+            None if is_manager && membership.waits_for_quorum() => membership.serve_images_again(parts).await,
             None if is_manager => {
                 let resolved = membership.waits_for_space() && parts.home.has_space();
                 if self.retry.is_due(Instant::now(), resolved) {

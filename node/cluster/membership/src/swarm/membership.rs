@@ -90,15 +90,21 @@ impl Membership {
         {
             let listener = Server::listen(&membership.saved().listen_addr)?;
             let server = membership.serve(listener, parts, Role::Manager);
-            let consensus = match raft::open(&membership, parts, id).await {
-                Ok(consensus) => consensus,
+            match raft::open(&membership, parts, id).await {
+                Ok(consensus) => {
+                    membership.set_manager(RunningManager::start(&membership, server, consensus, parts))
+                }
                 Err(error) => {
                     server.close().await;
-                    return Err(error);
+                    if !matches!(error, SwarmError::DamagedLog(_)) {
+                        return Err(error);
+                    }
+                    tracing::error!(%error, "could not start the manager");
+                    *membership.failure.lock() = Some(error);
                 }
-            };
-            membership.set_manager(RunningManager::start(&membership, server, consensus, parts));
-        } else {
+            }
+        }
+        if membership.manager().is_none() {
             membership.serve_images(parts).await;
         }
         membership.start_agent(parts, managers)?;
@@ -260,6 +266,25 @@ impl Membership {
         self.failure.lock().as_ref().is_some_and(SwarmError::is_disk_full)
     }
 
+    /// The log is damaged, and cannot be replaced yet. A session shows that the other managers have a quorum, and that this
+    /// machine is no clone.
+    pub(super) fn waits_for_quorum(&self) -> bool {
+        matches!(*self.failure.lock(), Some(SwarmError::DamagedLog(_))) && !self.is_connected()
+    }
+
+    /// A manager holds this node's session.
+    pub(super) fn is_connected(&self) -> bool {
+        self.agent().is_some_and(|agent| *agent.connected().borrow())
+    }
+
+    /// The addresses of the other managers.
+    pub(super) fn other_managers(&self) -> Vec<String> {
+        let me = self.credentials.identity().node;
+        let managers = self.agent().map(|a| a.managers()).unwrap_or_default();
+        let others = managers.into_iter().filter(|manager| manager.node != me);
+        others.map(|manager| manager.addr).collect()
+    }
+
     /// Stops the manager and starts it again from what is on the disk.
     pub(super) async fn reopen(self: &Arc<Self>, parts: &Arc<Inner>) {
         {
@@ -291,16 +316,18 @@ impl Membership {
         if self.stop.is_cancelled() || self.manager().is_some() {
             return Ok(());
         }
-        let me = self.credentials.identity().node;
-        let managers = self.agent().map(|a| a.managers()).unwrap_or_default();
-        let others = managers.into_iter().filter(|manager| manager.node != me);
-        let remotes: Vec<String> = others.map(|manager| manager.addr).collect();
+        let remotes = self.other_managers();
         // The port is the manager's from here on.
         self.stop_serving_images().await;
         let listener = Server::listen(&self.saved().listen_addr)?;
         let server = self.serve(listener, parts, Role::Manager);
         let opened = match self.saved().raft_id {
-            Some(id) => raft::open(self, parts, id).await,
+            Some(id) => match raft::open(self, parts, id).await {
+                Err(SwarmError::DamagedLog(_)) if self.is_connected() => {
+                    raft::join(self, parts, &server, &remotes).await
+                }
+                opened => opened,
+            },
             None => raft::join(self, parts, &server, &remotes).await,
         };
         match opened {
@@ -328,7 +355,7 @@ impl Membership {
         self.failure.lock().take();
         self.save(|saved| saved.raft_id = None).await?;
         let home = parts.home.clone();
-        blocking(move || home.remove_raft()).await
+        blocking(move || home.remove_raft().and_then(|()| home.remove_damaged_raft())).await
     }
 
     /// Stops the agent before the manager that it may be connected to. Files are kept.

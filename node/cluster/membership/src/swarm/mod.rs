@@ -233,6 +233,11 @@ impl shoal_api_backend::Swarm for Swarm {
     }
 
     async fn leave(&self, force: bool) -> Result<()> {
+        let has_closed_log =
+            |member: Arc<Membership>| member.manager().is_none() && member.saved().raft_id.is_some();
+        if !force && self.membership().is_some_and(has_closed_log) {
+            return Err(Error::unavailable(error::LEAVE_CLOSED_LOG));
+        }
         let swarm = self.clone();
         finish(tokio::spawn(async move { swarm.leave_cluster(force).await })).await
     }
@@ -314,9 +319,12 @@ impl Forwarding for Swarm {
         if let Some(manager) = membership.manager() {
             return forward::from_manager(&manager).await;
         }
+        let managers = membership.other_managers();
+        if let Some(failure) = membership.failure().filter(|_| managers.is_empty()) {
+            return Route::Refuse(Error::unavailable(failure));
+        }
         match membership.agent() {
             Some(agent) if agent.worker_forwarding() => {
-                let managers = agent.managers().into_iter().map(|m| m.addr).collect();
                 forward::from_worker(&membership.peers, managers).await
             }
             _ => Route::Refuse(Error::unavailable(error::WORKER)),

@@ -63,7 +63,7 @@ impl Swarm {
         Some(MemberStatus {
             node_id: identity.node.to_string(),
             certificate_expiry: identity.not_after,
-            connected: is_connected(&membership),
+            connected: membership.is_connected(),
             raft: membership.manager().map(|manager| manager.raft_status()),
         })
     }
@@ -87,7 +87,7 @@ impl Swarm {
         out.gauge(
             "shoal_node_connected",
             "Whether this node has a session with a manager",
-            f64::from(is_connected(&membership)),
+            f64::from(membership.is_connected()),
         );
         let expiry = identity.not_after.duration_since(UNIX_EPOCH).unwrap_or_default();
         out.gauges(
@@ -124,12 +124,6 @@ impl Swarm {
         }
         Ok(Some(last.clone()))
     }
-}
-
-fn is_connected(membership: &Membership) -> bool {
-    membership
-        .agent()
-        .is_some_and(|agent| *agent.connected().borrow())
 }
 
 /// Prefers the session's manager, whose state is current. Without a quorum there is no session, and any manager will do.

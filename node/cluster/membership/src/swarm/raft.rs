@@ -81,7 +81,12 @@ impl RunningManager {
     ) -> Self {
         server.state.mount_raft(&consensus);
         let ledger = Ledger::new(consensus.clone(), membership.peers.clone());
-        let autolock = Autolock::new(membership.files.clone(), &parts.home.raft(), membership.renewer());
+        let autolock = Autolock::new(
+            membership.files.clone(),
+            &parts.home.raft(),
+            &parts.home.damaged_raft(),
+            membership.renewer(),
+        );
         let manager = Manager::start(
             ledger,
             autolock,
@@ -142,11 +147,17 @@ pub(crate) async fn open(
 ) -> Result<Consensus, SwarmError> {
     let home = parts.home.clone();
     blocking(move || home.adopt_next_raft(id)).await?;
+    if membership.saved().raft_id == Some(id) && parts.home.is_raft_set_aside() {
+        return Err(SwarmError::DamagedLog("its replacement was interrupted".into()));
+    }
     let dialer = Arc::new(Dialer {
         credentials: membership.credentials.clone(),
         hints: membership.peers.hints.clone(),
     });
-    Ok(Consensus::start(config(membership, parts, id), dialer).await?)
+    match Consensus::start(config(membership, parts, id), dialer).await {
+        Err(error) if error.is_damaged() => Err(SwarmError::DamagedLog(error.to_string())),
+        started => Ok(started?),
+    }
 }
 
 pub(super) fn config(membership: &Membership, parts: &super::Inner, id: RaftId) -> Config {
@@ -160,6 +171,8 @@ pub(super) fn config(membership: &Membership, parts: &super::Inner, id: RaftId) 
 }
 
 /// Requests admission to Raft from the leader, then starts it. `server` is open already: the leader calls back.
+///
+/// A manager that still has a Raft id comes with a damaged log. The leader removes that id, and the log is untouched until then.
 pub(crate) async fn join(
     membership: &Membership,
     parts: &super::Inner,
@@ -167,8 +180,17 @@ pub(crate) async fn join(
     remotes: &[String],
 ) -> Result<Consensus, SwarmError> {
     let advertise = membership.saved().advertise_addr;
-    let admitted = request_admission(&membership.peers, remotes, &advertise).await?;
-    let id = RaftId(admitted);
+    let admitted =
+        membership
+            .stop
+            .run_until_cancelled(request_admission(&membership.peers, remotes, &advertise));
+    let id = RaftId(admitted.await.ok_or_else(error::no_leader)??);
+    if membership.saved().raft_id.is_some() {
+        let home = parts.home.clone();
+        blocking(move || home.set_raft_aside()).await?;
+        tracing::warn!(path = %parts.home.damaged_raft().display(), "set the damaged Raft log aside; the leader sends a new one");
+        membership.save(|saved| saved.raft_id = None).await?;
+    }
     let home = parts.home.clone();
     // The log of an earlier membership must not be reused.
     blocking(move || home.remove_raft()).await?;
