@@ -274,6 +274,14 @@ impl Agent {
         self.renew.notify_one();
     }
 
+    /// The same after a demotion, when this node's own manager would wait for a leader in vain.
+    pub fn renew_elsewhere(&self) {
+        if let Some(other) = self.managers.candidates(None).first() {
+            self.managers.note_refusal(other);
+        }
+        self.renew();
+    }
+
     /// Ends the session and all that the agent does. Containers are left as they are.
     pub async fn stop(&self) {
         self.stop.cancel();

@@ -64,7 +64,7 @@ pub(crate) fn of_status(status: &NodeStatus, lifetime: i64, wall: Time) -> Vec<P
                     "it was not renewed, and expires in {}",
                     human(left).to_lowercase()
                 ),
-                _ => "it has expired; the node must join again".into(),
+                _ => "it has expired; the node renews it once it reaches a manager".into(),
             };
             found.push(about(
                 CERTIFICATE.0,

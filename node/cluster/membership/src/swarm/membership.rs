@@ -129,20 +129,24 @@ impl Membership {
     }
 
     /// Asks this node's agent for a new certificate when called. It does not keep the membership alive.
-    pub fn renewer(self: &Arc<Self>) -> Box<dyn Fn() + Send + Sync> {
+    pub fn renewer(self: &Arc<Self>, renew: fn(&Agent)) -> Box<dyn Fn() + Send + Sync> {
         let weak = Arc::downgrade(self);
         Box::new(move || {
             if let Some(membership) = weak.upgrade()
                 && let Some(agent) = membership.agent()
             {
-                agent.renew();
+                renew(agent);
             }
         })
     }
 
     /// Serves the services of `role` on `listener`.
     pub fn serve(self: &Arc<Self>, listener: TcpListener, parts: &Inner, role: Role) -> Server {
-        let state = ServerState::new(self.credentials.clone(), self.callers.clone(), self.renewer());
+        let state = ServerState::new(
+            self.credentials.clone(),
+            self.callers.clone(),
+            self.renewer(Agent::renew_elsewhere),
+        );
         Server::start(
             listener,
             self.credentials.clone(),

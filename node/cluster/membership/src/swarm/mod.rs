@@ -43,7 +43,7 @@ use shoal_node_manager::Control;
 use shoal_node_manager::host::{Events, Http, LeaderTask};
 use shoal_node_manager::serve::{Candidate, Sighting};
 use shoal_raft_consensus::Timing;
-use shoal_raft_objects::{FeatureLevel, NodeDescription};
+use shoal_raft_objects::{FeatureLevel, NodeDescription, Role};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -317,7 +317,14 @@ impl Forwarding for Swarm {
             return Route::Refuse(self.no_membership());
         };
         if let Some(manager) = membership.manager() {
-            return forward::from_manager(&manager).await;
+            let mut renewed = membership.credentials.renewed();
+            // A manager that was just demoted finds no leader, and continues as a worker.
+            let demoted = renewed.wait_for(|_| membership.credentials.identity().role == Role::Worker);
+            tokio::select! {
+                biased;
+                true = async { demoted.await.is_ok() } => {}
+                route = forward::from_manager(&manager) => return route,
+            }
         }
         let managers = membership.other_managers();
         if let Some(failure) = membership.failure().filter(|_| managers.is_empty()) {

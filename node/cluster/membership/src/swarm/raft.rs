@@ -9,6 +9,7 @@ use crate::state_file::blocking;
 use async_trait::async_trait;
 use shoal_api_backend::Error;
 use shoal_api_wire::membership::JoinRequest;
+use shoal_node_agent::Agent;
 use shoal_node_core_cluster::recovery;
 use shoal_node_drivers_certs::{Credentials, Identity};
 use shoal_node_manager::Hints;
@@ -85,7 +86,7 @@ impl RunningManager {
             membership.files.clone(),
             &parts.home.raft(),
             &parts.home.damaged_raft(),
-            membership.renewer(),
+            membership.renewer(Agent::renew),
         );
         let manager = Manager::start(
             ledger,

@@ -65,3 +65,18 @@ fn nodes_an_hour_off_join_and_renew_short_certificates() {
     std::thread::sleep(Duration::from_secs(1));
     assert!(node_file(ahead) == renewed, "it renews without a pause");
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn an_expired_node_is_not_told_to_join_again() {
+    let mut c = Cluster::form(1, 1);
+    let clock = Clock::of(&mut c.hosts[1]);
+    c.hosts.iter_mut().for_each(Host::kill);
+    clock.set(100 * 86_400);
+    c.hosts[1].start();
+    let status = c.hosts[1]
+        .shoal_command(&["status", "--format", "json"])
+        .output()
+        .unwrap();
+    crate::across_nodes::has(&String::from_utf8_lossy(&status.stdout), "the node renews it");
+}

@@ -80,3 +80,14 @@ fn a_manager_votes_when_its_join_returns() {
     c.hosts[0].kill();
     await_nodes(&third, 1, "ManagerStatus", &["Leader"]);
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_follower_forwards_calls_right_after_its_demotion() {
+    let c = Cluster::form(3, 0);
+    let leader = crate::slow::settled_leader(&c);
+    let follower = &c.hosts[(leader + 1) % 3];
+    c.hosts[leader].docker_ok(&["node", "demote", &follower.name]);
+    crate::recovery::await_managers(&c.hosts[leader], 2);
+    follower.docker_ok(&["node", "ls"]);
+}
