@@ -1,9 +1,10 @@
 //! Tasks that may not stay on their node, and tasks whose end the managers record because their node cannot.
 
 use crate::draft::Draft;
-use crate::images::ahead;
 use crate::node_loss::Policy;
+use crate::orchestrator::update;
 use crate::scheduler::filter::disk;
+use crate::scheduler::fit;
 use crate::step::earliest;
 use crate::task::{is_assigned, is_desired, is_over, is_wanted, occupies};
 use crate::{constraint, lease};
@@ -22,11 +23,11 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         .filter(|_| is_desired(task) && !is_over(task))?;
     let is_unstarted =
         occupies(task) && task.status.state < TaskState::Running && task.status.container.is_none();
-    // New constraints that come with a new image apply in the replica's turn: the image may be missing, or slow to arrive.
+    // New constraints are an update, which can fail and be rolled back. Only a replica that waits for this node leaves at once.
     let awaits_update = || {
         task.slot != 0
-            && ahead::is_serving(task)
-            && ahead::has_other_image(service, task)
+            && task.job_iteration.is_none()
+            && (update::is_paused(service) || (is_assigned(task) && node.status.state != NodeState::Down))
             && constraint::satisfies(node, &task.spec)
     };
     if crate::standby::tasks::evicts(state, task) {
@@ -37,12 +38,12 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template) && !awaits_update() {
         Some(StopReason::Constraints)
-    } else if crate::moves::evicts(state, task) || crate::volumes::is_misplaced(state, task) {
+    } else if is_off_its_data(state, task) {
         Some(StopReason::Moved)
     } else if is_unstarted
         && task.slot != 0
         && node.status.state == NodeState::Ready
-        && disk::fault(node).is_some()
+        && should_avoid_disk(state, task)
     {
         Some(StopReason::NodeCondition)
     } else if !is_assigned(task)
@@ -73,12 +74,17 @@ fn has_outdated_pin(service: &Service, task: &Task) -> bool {
         && Policy::of(&service.spec) != Policy::Wait
 }
 
-/// Says on the task why it leaves. Texts are Docker's.
-pub(crate) fn explain(draft: &mut Draft<'_>, task: &Task) {
-    let mut task = Task::clone(task);
-    task.status.message = "task rejected by constraint enforcer".into();
-    task.status.err = "assigned node no longer meets constraints".into();
-    draft.update_task(task);
+/// Whether the task's data is moving, or has moved, to another node.
+pub(crate) fn is_off_its_data(state: &State, task: &Task) -> bool {
+    crate::moves::evicts(state, task) || crate::volumes::is_misplaced(state, task)
+}
+
+/// Whether its node's disk is hung, or is full while the replica has another node to go to.
+fn should_avoid_disk(state: &State, task: &Task) -> bool {
+    let node = state
+        .node(&task.node_id)
+        .filter(|node| disk::fault(node).is_some());
+    node.is_some_and(|node| disk::is_hung(node) || fit::elsewhere(state, task))
 }
 
 /// Attributes new failures on a node with a faulty disk to that node, before anything counts them against the service.
@@ -88,9 +94,9 @@ pub(crate) fn attribute_failures(draft: &mut Draft<'_>, service: &ServiceId) {
         matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
             && is_wanted(task)
             && !task.status.node_fault
-            && state
-                .node(&task.node_id)
-                .is_some_and(|node| disk::fault(node).is_some())
+            && state.node(&task.node_id).is_some_and(|node| disk::fault(node).is_some())
+            // A task that is itself a retry there follows its restart policy, or it would be repeated without end.
+            && (task.start_after.is_none() || should_avoid_disk(state, task))
     });
     for mut task in failed.map(|task| Task::clone(task)).collect::<Vec<_>>() {
         task.status.node_fault = true;

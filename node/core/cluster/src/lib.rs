@@ -38,6 +38,7 @@ pub mod orchestrator;
 pub mod port_options;
 mod reaper;
 pub mod recovery;
+mod replacement;
 pub mod reports;
 pub mod roles;
 pub mod scheduler;

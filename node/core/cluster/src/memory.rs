@@ -4,6 +4,7 @@
 
 use crate::allocator::{Acknowledgements, Quarantine, is_draining};
 use crate::orchestrator::{depends, rebalance};
+use crate::replacement::Drains;
 use crate::scheduler::{Failures, Fleet};
 use crate::task::{is_assigned, is_over};
 use crate::{lease, liveness, secret_versions, standby};
@@ -16,6 +17,7 @@ use std::ops::Bound;
 pub struct Memory {
     pub liveness: liveness::Memory,
     pub(crate) refusals: lease::Refusals,
+    pub(crate) drains: Drains,
     /// Everything is to be looked at again.
     pub(crate) all: bool,
     /// Services of which something has changed.
@@ -65,6 +67,7 @@ impl Memory {
         Self {
             liveness: liveness::Memory::new(now),
             refusals: lease::Refusals::default(),
+            drains: Drains::default(),
             all: true,
             services: BTreeSet::new(),
             nodes: BTreeSet::new(),

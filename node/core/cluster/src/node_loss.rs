@@ -7,6 +7,7 @@ use crate::volumes::is_ruled_out;
 use shoal_api_types::durations;
 use shoal_api_types::labels::{self, FAILOVER, LEASE_DEFAULT, StandbyOptions};
 use shoal_node_core_schedule::cron;
+use shoal_raft_objects::service::RestartCondition;
 use shoal_raft_objects::{
     Availability, HoldReason, NodeId, NodeState, ServiceSpec, StopReason, Task, TaskState,
 };
@@ -123,7 +124,7 @@ pub(crate) fn home(state: &State, task: &Task) -> Option<NodeId> {
 pub(crate) enum Delay {
     Lease(Duration),
     Policy,
-    /// A job that may not be repeated has neither failed nor completed.
+    /// A task that may not be repeated has neither failed nor completed.
     UnknownOutcome,
     Hold(HoldReason),
 }
@@ -155,7 +156,9 @@ pub(crate) fn delay(state: &State, task: &Task) -> Option<Delay> {
 
 /// A scheduled job is left out: a dead host must not block its later runs.
 fn is_last_attempt(task: &Task) -> bool {
-    task.job_iteration.is_some()
+    let policy = task.spec.restart_policy.as_ref();
+    let runs_once = policy.is_some_and(|policy| matches!(policy.condition(), RestartCondition::None));
+    (task.job_iteration.is_some() || (runs_once && task.desired > TaskState::Ready))
         && task.slot != 0
         && is_desired(task)
         && !is_over(task)
@@ -168,6 +171,9 @@ pub fn note(state: &State, task: &Task) -> Option<String> {
     let node = state.node(&task.node_id);
     let node =
         node.filter(|node| node.status.state == NodeState::Down && is_desired(task) && !is_over(task))?;
+    let advice = crate::standby::advice(state, task)
+        .map(|advice| format!("; {advice}"))
+        .unwrap_or_default();
     let why = match delay(state, task) {
         Some(_) if crate::standby::tasks::is_guarded(state, task) => crate::standby::advice(state, task)?,
         None if task.stranded => "the task is kept if the node returns before a replacement runs".into(),
@@ -179,10 +185,10 @@ pub fn note(state: &State, task: &Task) -> Option<String> {
             )
         }
         Some(Delay::Policy) => {
-            let advice = crate::standby::advice(state, task)
-                .map(|advice| format!("; {advice}"))
-                .unwrap_or_default();
             format!("the label {LABEL} keeps the task until the node is drained or removed{advice}")
+        }
+        Some(Delay::UnknownOutcome) if task.job_iteration.is_none() => {
+            format!("the restart condition none keeps the task until the node is drained or removed{advice}")
         }
         Some(Delay::UnknownOutcome) => {
             "the job may still be running; drain the node to count it as failed".into()

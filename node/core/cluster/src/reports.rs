@@ -1,6 +1,6 @@
 //! What agents report, on its way into the log.
 //!
-//! States that decide something (running, ended, an error) are written at once; those that a task only passes through
+//! States that decide something (running, ended, an error, prepared for a switch) are written at once; those that a task only passes through
 //! are written when it stays in them, so that a start costs one write and a slow pull is visible all the same.
 
 use crate::decision::{Decision, Packer};
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// A passing state is written once a task has been in it for so long.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// Reports that wait to be written: the newest for each task, so bounded by the number of tasks.
+/// Reports that wait to be written: the newest for each task, with the time at which it is due, so bounded by the number of tasks.
 #[derive(Clone, Default, Debug)]
 pub struct Batch {
     waiting: BTreeMap<TaskId, (Time, TaskStatus)>,
@@ -33,12 +33,17 @@ impl Batch {
         if !is_news(view, node, task, &status) {
             return false;
         }
-        let since = match self.waiting.get(task) {
+        let is_awaited = status.state == TaskState::Ready
+            && view
+                .task(task)
+                .is_some_and(|task| task.desired == TaskState::Ready);
+        let due = match self.waiting.get(task) {
             Some((_, known)) if known.state > status.state => return true,
-            Some((since, known)) if known.state == status.state => *since,
-            _ => now,
+            _ if is_awaited || !is_passing(&status) => now,
+            Some((due, known)) if known.state == status.state => *due,
+            _ => now.after(LINGER),
         };
-        self.waiting.insert(task.clone(), (since, status));
+        self.waiting.insert(task.clone(), (due, status));
         true
     }
 
@@ -48,10 +53,9 @@ impl Batch {
         let now = both.clock;
         let mut packer = Packer::new(both, crate::PROPOSAL_WRITES_MAX);
         let mut wake_at = None;
-        self.waiting.retain(|task, (since, status)| {
-            let due = since.after(LINGER);
-            if is_passing(status) && due > now {
-                wake_at = earliest(wake_at, Some(due));
+        self.waiting.retain(|task, (due, status)| {
+            if is_passing(status) && *due > now {
+                wake_at = earliest(wake_at, Some(*due));
                 return true;
             }
             packer.add(vec![Write::Status {
@@ -68,16 +72,7 @@ impl Batch {
 
     /// When the next report is due.
     pub fn wake_at(&self) -> Option<Time> {
-        self.waiting
-            .values()
-            .map(|(since, status)| {
-                if is_passing(status) {
-                    since.after(LINGER)
-                } else {
-                    *since
-                }
-            })
-            .min()
+        self.waiting.values().map(|(due, _)| *due).min()
     }
 
     pub fn is_empty(&self) -> bool {

@@ -26,6 +26,9 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
     wake_at = earliest(wake_at, liveness::judge(&mut draft, &mut memory.liveness, &nodes));
     nodes.extend(draft.changed_nodes());
     note_nodes(view, draft.state(), memory, &nodes);
+    for id in &nodes {
+        memory.drains.observe(view, id, draft.now);
+    }
 
     let acknowledged = memory.acknowledgements.lowest().unwrap_or(view.applied());
     if memory.quarantine.update(view, acknowledged) {

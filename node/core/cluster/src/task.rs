@@ -1,9 +1,7 @@
 //! What the deciders ask of a task, and how one is made.
 
 use crate::allocator;
-use crate::draft::Draft;
 use crate::node_loss::Policy;
-use crate::orchestrator::update::{is_paused, is_staged};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
     Annotations, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, StopReason, Task, TaskId, TaskSpec,
@@ -148,24 +146,6 @@ pub(crate) fn spec_bytes(spec: &ServiceSpec) -> u64 {
     codec::encode(spec).map_or(1, |bytes| bytes.len() as u64)
 }
 
-/// The task shall end. One that no node has ever seen ends at once.
-pub(crate) fn shut_down(draft: &mut Draft<'_>, task: &Task, desired: TaskState, reason: StopReason) {
-    let Some(task) = draft.state().task(&task.id).cloned() else {
-        return;
-    };
-    if is_assigned(&task) {
-        draft.desire(&task, desired, (!ended_by_itself(&task)).then_some(reason));
-        return;
-    }
-    let mut task = Task::clone(&task);
-    task.desired = task.desired.max(desired);
-    task.stop_reason = Some(reason);
-    task.status.state = TaskState::Shutdown;
-    task.status.timestamp = draft.wall;
-    task.status.message = "shut down before it had a node".into();
-    draft.update_task(task);
-}
-
 /// Ordered by creation, oldest first; ids make the order total. A task's version is the log index at which it was made,
 /// since its spec never changes.
 pub(crate) fn by_age(a: &Task, b: &Task) -> std::cmp::Ordering {
@@ -188,9 +168,6 @@ pub fn waits_for(state: &State, task: &Task) -> String {
             None => format!("the container on {node} is not healthy yet"),
         },
         _ if task.desired > TaskState::Ready => format!("{node} has not started it yet"),
-        _ if is_staged(state, task) && state.service(&task.service_id).is_some_and(|own| is_paused(own)) => {
-            "it waits for the update to be resumed".into()
-        }
         _ if task.start_after.is_some() => "it waits for the restart delay".into(),
         _ => "it waits for the task before it to stop".into(),
     }

@@ -41,14 +41,11 @@ fn replica_waits_for_its_volume_and_says_so() {
     assert!(c.spread(0, "db").contains_key(&node));
 
     typed(manager, &format!("node update --availability pause {node}"));
-    typed(
-        manager,
-        "service update -d --force --label-add shoal.update.progress-deadline=1s db",
-    );
+    typed(manager, "service update -d --force db");
     let reason = format!("no suitable node (volume of-{node} is on {node}; {node}: node is paused)");
-    let text = explained(worker, "update paused due to the progress deadline");
+    let text = explained(worker, &reason);
     for part in [
-        "db: 0 running, 1 waiting",
+        "db: 1 running, 1 waiting",
         &reason,
         "no: node is paused",
         "drain the node",
@@ -79,4 +76,60 @@ fn replica_waits_for_its_volume_and_says_so() {
         let refusal = manager.docker_err(&["service", "update", "-d", "--label-add", label, "db"]);
         assert!(refusal.contains(&format!("invalid label {label}")), "{refusal}");
     }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn impossible_updates_fail_beside_the_running_replica() {
+    let c = Cluster::form(1, 1);
+    let host = &c.hosts[0];
+    let options = "--mount src=data,dst=/data --label shoal.volumes.affinity=strict --stop-signal KILL \
+                   --constraint node.role==manager --publish mode=host,published=8080,target=80";
+    c.sleepers(0, "db", 1, &options.split_whitespace().collect::<Vec<_>>());
+    let old = typed(host, "ps -q");
+    let shoal = |words: &str| host.shoal_command(&words.split_whitespace().collect::<Vec<_>>());
+    let fails = |change: &str, reason: &str| {
+        let output = shoal(&format!("service update {change} db"))
+            .output()
+            .expect("shoal runs");
+        let error = typed(host, "service ps --no-trunc db") + &String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && error.contains(reason),
+            "{change}: {error}"
+        );
+        run_ok(&mut shoal("service rollback db"));
+        assert_eq!(typed(host, "ps -q"), old, "{change}");
+    };
+    let stuck = |change: &str, reason: &str| {
+        fails(
+            &format!("--label-add shoal.update.progress-deadline=1s {change}"),
+            reason,
+        );
+    };
+    let to_worker = "--constraint-rm node.role==manager --constraint-add node.role==worker";
+    stuck("--constraint-add node.hostname==typo", "does not meet");
+    stuck("--reserve-cpu 9999", "cannot reserve");
+    stuck(to_worker, "volume data is on host1");
+    stuck(
+        "--update-failure-action continue --no-resolve-image --image 127.0.0.1:1/app:typo",
+        "progress deadline",
+    );
+    fails(
+        "--mount-add type=bind,src=/missing,dst=/conf,ro",
+        "bind source path does not exist",
+    );
+    typed(host, "node update --availability pause host1");
+    stuck("--env-add A=1", "node is paused");
+    typed(host, "node update --availability active host1");
+
+    typed(host, &format!("exec {old} touch /data/kept"));
+    typed(host, &format!("service update -d {to_worker} db"));
+    explained(host, "db: 1 running, 1 waiting");
+    run_ok(&mut shoal("service move db.1 host2"));
+    explained(host, "update completed");
+    let worker = &c.hosts[1];
+    assert_eq!(
+        typed(worker, &format!("exec {} ls /data", typed(worker, "ps -q"))),
+        "kept"
+    );
 }

@@ -33,4 +33,4 @@ pub(crate) use addresses::Pools;
 pub(crate) use deleted::forget_deleted;
 pub(crate) use drain::{drain, is_draining};
 pub(crate) use services::{allocate, nodes, of_nodes as node_networks};
-pub(crate) use tasks::{attach, needs_addresses};
+pub(crate) use tasks::{attach, needs_addresses, needs_addresses_of};

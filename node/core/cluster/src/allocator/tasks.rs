@@ -18,6 +18,18 @@ pub(crate) fn needs_addresses(service: &Service) -> bool {
     joins_ingress(&service.spec) || named(&service.spec).next().is_some()
 }
 
+/// Whether `new` got no addresses, and `old` has one on each of its networks.
+pub(crate) fn needs_addresses_of(state: &State, new: &Task, old: &Task) -> bool {
+    let service = state.service(&new.service_id);
+    let service = service.filter(|service| !new.status.err.is_empty() && service.endpoint.err.is_empty());
+    let wanted = service.and_then(|service| networks(state, service).ok());
+    wanted.is_some_and(|wanted| {
+        wanted
+            .iter()
+            .all(|(network, _)| old.networks.iter().any(|on| on.network == network.id))
+    })
+}
+
 /// Gives attachments to every task that waits for them; the others learn why not. Tried again whenever something changes:
 /// an address that is given up is found at once. Returns when to try again if nothing changes.
 pub(crate) fn attach(

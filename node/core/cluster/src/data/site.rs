@@ -172,11 +172,12 @@ pub(crate) fn next_task(state: &State, service: &Service, slot: u64) -> Task {
     next
 }
 
-/// The newest wanted task of a replica, other than the standby of a move. For a job, only one that has not ended.
+/// The newest wanted task of a replica, other than a staged one or the standby of a move. For a job, only one that has not ended.
 pub(crate) fn wanted_task<'a>(state: &'a State, service: &ServiceId, slot: u64) -> Option<&'a Arc<Task>> {
     let reserved = Reserved::of(state, service);
     let wanted = state.tasks_of_slot(service, slot).filter(|task| {
         is_wanted(task)
+            && crate::replacement::predecessor(state, task).is_none()
             && !reserved.moves.contains(&task.move_id)
             && !(task.job_iteration.is_some() && is_over(task))
     });

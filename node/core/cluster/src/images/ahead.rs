@@ -5,10 +5,10 @@
 
 use super::{differs, holds};
 use crate::orchestrator::{global, update};
+use crate::replacement::is_serving;
 use crate::scheduler::filter::disk;
-use crate::task::is_wanted;
 use shoal_raft_objects::{
-    Availability, FeatureLevel, Node, NodeId, Service, ServiceImage, Task, TaskSpec, TaskState, image_of,
+    Availability, FeatureLevel, Node, NodeId, Service, ServiceImage, Task, TaskSpec, image_of,
 };
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ fn changes_image(service: &Service, old: &Task) -> bool {
     !update::is_paused(service) && has_other_image(service, old)
 }
 
-pub(crate) fn has_other_image(service: &Service, old: &Task) -> bool {
+fn has_other_image(service: &Service, old: &Task) -> bool {
     if old.spec_version == service.spec_version || service.spec.mode.is_job() {
         return false;
     }
@@ -53,11 +53,6 @@ pub(crate) fn node<'a>(state: &'a State, service: &Service, old: &Task) -> Optio
             && disk::fault(node).is_none()
             && global::qualifies(service, node)
     })
-}
-
-/// A task that does not run loses nothing by being replaced at once.
-pub(crate) fn is_serving(old: &Task) -> bool {
-    is_wanted(old) && old.status.state == TaskState::Running
 }
 
 /// The service of `old`, if the task's node is to fetch its image.

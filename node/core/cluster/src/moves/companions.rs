@@ -6,7 +6,8 @@
 use super::all;
 use super::plan::takes;
 use crate::draft::Draft;
-use crate::task::{self, by_age, ended_by_itself, is_assigned, is_desired, is_wanted, occupies, shut_down};
+use crate::replacement::shut_down;
+use crate::task::{self, by_age, ended_by_itself, is_assigned, is_desired, is_wanted, occupies};
 use crate::volumes::{self, Affinity};
 use shoal_api_types::labels::ServiceOptions;
 use shoal_raft_objects::MovePhase::*;

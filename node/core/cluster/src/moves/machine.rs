@@ -3,10 +3,11 @@
 use super::replica::{Replica, members};
 use super::{companions, handover, target};
 use crate::draft::Draft;
-use crate::orchestrator::succession::hold_back;
+use crate::replacement::order::hold_back;
+use crate::replacement::shut_down;
 use crate::scheduler::load_of;
 use crate::step::earliest;
-use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies, shut_down};
+use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies};
 use shoal_raft_objects::MovePhase::{self, *};
 use shoal_raft_objects::{IdSource, MoveOutcome, NodeId, ReplicaMove, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;

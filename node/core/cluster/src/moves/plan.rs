@@ -251,8 +251,10 @@ fn check_member(
     if let Some(why) = crate::standby::tasks::hold(state, &member.next, &source.id) {
         return Err(why);
     }
-    // An update cannot end while its task waits for a drained node.
-    if update::is_under_way(&member.service) && member.wanted.as_deref().is_some_and(is_assigned) {
+    // An update cannot end while its task waits for a node that it may not use.
+    let can_stay = source.is_schedulable() && crate::constraint::satisfies(source, &member.next.spec);
+    if can_stay && update::is_under_way(&member.service) && member.wanted.as_deref().is_some_and(is_assigned)
+    {
         return Err("the service is being updated".into());
     }
     if rebalance::is_running(&member.service) {

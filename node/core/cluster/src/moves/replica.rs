@@ -75,8 +75,11 @@ impl Replica {
             .filter(|task| is_wanted(task))
             .collect();
         for service in members.iter().map(|member| &member.service) {
+            // Then only the move can complete the update.
+            let excludes_source = !constraint::satisfies(source, &service.spec.task_template);
             let is_outdated = |task: &&Arc<Task>| {
                 task.service_id == service.id
+                    && !(excludes_source && task.node_id == source.id)
                     && is_dirty(service, task, state.node(&task.node_id).map(|node| &**node))
             };
             if service.is_image_pending() || wanted.iter().any(is_outdated) {

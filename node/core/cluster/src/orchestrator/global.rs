@@ -1,11 +1,12 @@
 //! A global service: one task on every node that qualifies.
 
 use super::slot::{self, Slot};
-use super::{Scene, restart, stopping, stranded, succession, update};
+use super::{Scene, restart, stopping, stranded, update};
 use crate::constraint;
+use crate::replacement::{order, shut_down};
 use crate::scheduler::filter::platform;
 use crate::step::earliest;
-use crate::task::{self, is_lost, shut_down};
+use crate::task::{self, is_lost};
 use shoal_raft_objects::{Availability, Membership, Node, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -37,7 +38,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
             if let Some(earlier) = stopping::earlier_version(scene.draft.state(), service, &new) {
                 new = task::new(&earlier, 0, node.id.clone(), scene.wall(), scene.ids);
             }
-            succession::hold_back(scene.draft.state(), &mut new);
+            order::hold_back(scene.draft.state(), &mut new);
             scene.draft.create_task(new);
         }
     }

@@ -4,7 +4,8 @@ use super::slot;
 use super::{Scene, growth, restart, runs};
 use crate::node_loss;
 use crate::orchestrator::global::{qualifies, vacate};
-use crate::task::{self, is_desired, is_over, shut_down};
+use crate::replacement::shut_down;
+use crate::task::{self, is_desired, is_over};
 use shoal_api_types::swarm::RunState;
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
@@ -66,7 +67,9 @@ fn global(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
     let slots = slot::group(present(scene, service));
     for slot in &slots {
         match nodes.get(&slot.node) {
-            Some(node) if qualifies(service, node) => restart::replace_ended(scene, service, slot),
+            Some(node) if qualifies(service, node) => {
+                restart::replace_ended(scene, service, slot);
+            }
             _ => {
                 for task in slot.wanted().filter(|t| !is_over(t)) {
                     vacate(scene, service, task);

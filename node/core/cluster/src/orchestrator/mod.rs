@@ -2,7 +2,7 @@
 //!
 //! For one service, in this order: what cannot stay where it is (enforcer), stranded tasks, its schedule or rebalance, its
 //! dependencies, what must be counted against a rolling
-//! update before anything replaces it, scale down, restart what ended, scale up, the rolling update's next slots,
+//! update before anything replaces it, switches to prepared tasks, scale down, restart what ended, scale up, the rolling update's next slots,
 //! promotion of tasks that waited for their turn, and the reaper.
 
 pub(crate) mod cron;
@@ -18,7 +18,6 @@ pub mod runs;
 mod slot;
 pub mod stopping;
 mod stranded;
-pub(crate) mod succession;
 pub(crate) mod update;
 
 pub use dirty::is_dirty;
@@ -28,8 +27,9 @@ pub(crate) use slot::{group as slots, replica_tasks};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
+use crate::replacement::{self, Drains, shut_down};
 use crate::step::earliest;
-use crate::task::{is_over, shut_down};
+use crate::task::is_over;
 use crate::{enforcer, reaper};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{IdSource, Service, ServiceId, StopReason, Task, TaskId, TaskState, Time};
@@ -43,6 +43,7 @@ pub(crate) struct Scene<'d, 's> {
     pub draft: &'d mut Draft<'s>,
     /// When tasks of rolling updates were first seen running.
     pub running: &'d mut BTreeMap<TaskId, Time>,
+    pub drains: &'d Drains,
     pub ids: &'d mut dyn IdSource,
     /// The service waits for its dependencies.
     pub held: bool,
@@ -116,6 +117,7 @@ fn orchestrate(
     let scene = &mut Scene {
         draft,
         running: &mut memory.running,
+        drains: &memory.drains,
         ids,
         held: false,
     };
@@ -137,9 +139,13 @@ fn orchestrate(
         let released = current(scene, service);
         (!update::stops_on_failures(scene, &released)).then(|| current(scene, service))
     };
-    let at = target.and_then(|target| match target.spec.mode.kind() {
-        ModeKind::Replicated { replicas } => replicated::reconcile(scene, &target, replicas),
-        _ => global::reconcile(scene, &target),
+    let at = target.and_then(|target| {
+        let switch_at = replacement::advance(scene, &target);
+        let at = match target.spec.mode.kind() {
+            ModeKind::Replicated { replicas } => replicated::reconcile(scene, &target, replicas),
+            _ => global::reconcile(scene, &target),
+        };
+        earliest(switch_at, at)
     });
     ControlFlow::Continue(earliest(wake_at, at))
 }
@@ -177,6 +183,6 @@ pub(crate) fn current(scene: &Scene<'_, '_>, service: &Service) -> Arc<Service> 
 }
 
 /// A duration as specs have it.
-fn nanos(n: i64) -> Duration {
+pub(crate) fn nanos(n: i64) -> Duration {
     Duration::from_nanos(u64::try_from(n).unwrap_or(0))
 }

@@ -3,8 +3,9 @@
 //! Each move is planned from the present state, and stored before its task is created.
 
 use super::{Scene, is_dirty, update};
+use crate::replacement::shut_down;
 use crate::scheduler::rebalance::{Planner, obstacle};
-use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies, shut_down};
+use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies};
 use shoal_api_types::swarm::{ModeKind, RebalanceMove, RebalancePlan, RebalanceState};
 use shoal_node_core_schedule::rebalance::{LABEL, automatic_after};
 use shoal_raft_objects::orchestration::{Handover, Rebalance};

@@ -1,10 +1,11 @@
 //! A replicated service: so many slots, wherever they fit.
 
 use super::slot::{self, Slot};
-use super::{Scene, growth, restart, stopping, succession, update};
+use super::{Scene, growth, restart, stopping, update};
 use crate::moves::Reserved;
+use crate::replacement::{order, shut_down};
 use crate::step::earliest;
-use crate::task::{self, shut_down};
+use crate::task::{self};
 use shoal_raft_objects::{NodeId, Service, StopReason, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,9 +26,10 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
             shut_down(scene.draft, task, TaskState::Remove, StopReason::ScaledDown);
         }
     }
-    for slot in &kept {
-        restart::replace_ended(scene, service, slot);
-    }
+    let drain_at = kept
+        .iter()
+        .filter_map(|slot| restart::replace_ended(scene, service, slot))
+        .min();
     let taken = kept
         .iter()
         .map(|slot| slot.number)
@@ -47,7 +49,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
         false => moving.others(scene.tasks(&service.id)),
     };
     let restart_at = restart::promote(scene, &tasks);
-    earliest(update_at, restart_at)
+    earliest(drain_at, earliest(update_at, restart_at))
 }
 
 /// The slots that stay and those that are too many. Slots that run nothing go first, then those on nodes that have
@@ -114,7 +116,7 @@ fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, taken: &BTreeSet<u64>,
         if let Some(earlier) = stopping::earlier_version(scene.draft.state(), service, &new) {
             new = task::new(&earlier, number, NodeId::default(), scene.wall(), scene.ids);
         }
-        succession::hold_back(scene.draft.state(), &mut new);
+        order::hold_back(scene.draft.state(), &mut new);
         scene.draft.create_task(new);
     }
 }

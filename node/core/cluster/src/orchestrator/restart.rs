@@ -1,11 +1,12 @@
 //! What ended is started again, as the restart policy says.
 
 use super::slot::Slot;
-use super::{Scene, nanos, stranded, succession, update};
-use crate::enforcer;
+use super::{Scene, nanos, stranded, update};
 use crate::node_loss::Policy;
+use crate::replacement::{self, order, shut_down};
 use crate::step::earliest;
-use crate::task::{self, is_on_lost_node, is_over, shut_down};
+use crate::task::{self, is_on_lost_node, is_over};
+use crate::{constraint, enforcer};
 use shoal_node_core_host::task::shared_network;
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::service::{RestartCondition, UpdateState};
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Docker's default between the end of a task and the start of the next.
-const DELAY: Duration = Duration::from_secs(5);
+pub(crate) const DELAY: Duration = Duration::from_secs(5);
 /// Replaces that delay after a fault of the node. Such attempts are unlimited, so they must not follow at once.
 const NODE_FAULT_DELAY: Duration = Duration::from_secs(1);
 /// The end of a task of a removed service wakes no other service, so its successor polls for it.
@@ -52,11 +53,12 @@ pub(crate) fn allowed(task: &Task) -> bool {
     }
 }
 
-/// Replaces every task of the slot that has ended, and every one that may not stay where it is.
-pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot) {
+/// Replaces every task of the slot that has ended, and every one that may not stay where it is. Returns a drain's deadline.
+pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot) -> Option<Time> {
     if scene.draft.is_full() {
-        return;
+        return None;
     }
+    let mut evicted = None;
     for old in slot.wanted() {
         let lost = is_on_lost_node(scene.draft.state(), old);
         let leaves = enforcer::must_leave(scene.draft.state(), service, old);
@@ -68,8 +70,9 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
             // It ended before its turn (its image cannot be had): the delay is sat out all the same.
             continue;
         }
-        if leaves == Some(StopReason::Constraints) {
-            enforcer::explain(scene.draft, old);
+        if let Some(reason) = replacement::awaits_successor(scene.draft.state(), service, old) {
+            evicted.get_or_insert((old, reason));
+            continue;
         }
         if let Some(reason) = leaves {
             shut_down(scene.draft, old, TaskState::Shutdown, reason);
@@ -78,19 +81,24 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
         } else if !stranded::set_aside(scene.draft, old) {
             continue;
         }
-        if has_stand_in(scene, service, slot, old) {
+        if evicted.is_some() || has_stand_in(scene, service, slot, old) {
             continue;
         }
         // A task that only changes its node needs no attempt. A job that may have begun is repeated only by its policy.
         let moves =
             !is_over(old) && (old.job_iteration.is_none() || leaves == Some(StopReason::NodeCondition));
         if (moves || allowed(old)) && slot.wanted().filter(|other| is_same_version(old, other)).count() < 2 {
-            let keeps = leaves != Some(StopReason::Constraints) && keeps_version(scene, service, old, lost);
+            let node = scene.draft.state().node(&old.node_id);
+            let follows_constraints = matches!(leaves, Some(StopReason::Constraints | StopReason::Moved))
+                && node.is_some_and(|node| !constraint::satisfies(node, &service.spec.task_template));
+            let keeps = !follows_constraints && keeps_version(scene, service, old, lost);
             let own = keeps.then(|| task::version_of(service, old));
             let new = replacement(scene, own.as_ref().unwrap_or(service), slot, old, lost);
             scene.draft.create_task(new);
         }
     }
+    let (old, reason) = evicted?;
+    replacement::evict(scene, service, slot, old, reason)
 }
 
 /// Whether an outdated task is followed by its own version. The new one is known to fail while the update is paused, and a
@@ -131,7 +139,7 @@ pub(crate) fn promote(scene: &mut Scene<'_, '_>, tasks: &[Arc<Task>]) -> Option<
     {
         let polls = task.lease.is_some() || Policy::of_task(scene.draft.state(), task) != Policy::Replace;
         let poll = polls.then(|| now.after(RIVAL_POLL));
-        let Some(at) = succession::start_time(scene.draft.state(), task).or(poll) else {
+        let Some(at) = order::start_time(scene.draft.state(), task).or(poll) else {
             continue;
         };
         if at <= scene.now() {
@@ -166,6 +174,7 @@ fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &
     let own_fault = is_over(old) && !old.status.node_fault;
     if own_fault && new.by_update {
         // Delay and attempts belong to the spec that failed: a rollback restores the slot at once.
+        order::hold_back(scene.draft.state(), &mut new);
         return new;
     }
     if own_fault && !lost {
@@ -191,7 +200,7 @@ fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &
             new.desired = TaskState::Ready;
         }
     }
-    succession::hold_back(scene.draft.state(), &mut new);
+    order::hold_back(scene.draft.state(), &mut new);
     debug_assert!(new.desired <= wanted);
     new
 }

@@ -4,7 +4,8 @@
 
 use super::{Scene, is_dirty, rebalance, runs, slot, update};
 use crate::moves;
-use crate::task::{is_desired, is_wanted, shut_down, version_of, was_stopped};
+use crate::replacement::shut_down;
+use crate::task::{is_desired, is_wanted, version_of, was_stopped};
 use shoal_api_types::swarm::{RunState, ServiceCommand};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Now, Service, StopReason, Task, TaskState};

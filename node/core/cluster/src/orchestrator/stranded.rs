@@ -5,9 +5,8 @@
 
 use super::{replica_tasks, restart};
 use crate::draft::Draft;
-use crate::task::{
-    by_age, ended_by_itself, is_desired, is_on_lost_node, is_over, is_wanted, occupies, shut_down,
-};
+use crate::replacement::shut_down;
+use crate::task::{by_age, ended_by_itself, is_desired, is_on_lost_node, is_over, is_wanted, occupies};
 use crate::{enforcer, node_loss};
 use shoal_raft_objects::{Service, StopReason, Task, TaskState};
 use shoal_raft_store::State;

@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Load {
     tasks: u64,
     services: BTreeMap<ServiceId, u64>,
+    /// Those of them that stop before their successors start.
+    outgoing: BTreeMap<ServiceId, u64>,
     /// Held until a task has really ended, whatever is wanted of it.
     pub(crate) claimed: Claim,
     /// `(protocol, port)` of host-mode ports.
@@ -22,6 +24,12 @@ pub struct Load {
 impl Load {
     pub fn of_service(&self, service: &ServiceId) -> u64 {
         self.services.get(service).copied().unwrap_or(0)
+    }
+
+    /// The number by which the service is spread.
+    pub(crate) fn staying(&self, service: &ServiceId) -> u64 {
+        self.of_service(service)
+            .saturating_sub(self.outgoing.get(service).copied().unwrap_or(0))
     }
 
     pub fn total(&self) -> u64 {
@@ -83,11 +91,23 @@ impl Fleet {
     }
 
     pub(crate) fn occupy(&mut self, task: &Task) {
-        let load = self.loads.entry(task.node_id.clone()).or_default();
-        self.ranking.remove(&(load.tasks, task.node_id.clone()));
-        load.add(task);
-        self.ranking.insert((load.tasks, task.node_id.clone()));
-        self.forget(&task.node_id);
+        self.change(&task.node_id, |load| load.add(task));
+    }
+
+    /// Ranks the node as if `old` had stopped. Its room stays taken.
+    pub(crate) fn discount(&mut self, old: &Task) {
+        self.change(&old.node_id, |load| {
+            load.tasks = load.tasks.saturating_sub(1);
+            *load.outgoing.entry(old.service_id.clone()).or_default() += 1;
+        });
+    }
+
+    fn change(&mut self, node: &NodeId, change: impl FnOnce(&mut Load)) {
+        let load = self.loads.entry(node.clone()).or_default();
+        self.ranking.remove(&(load.tasks, node.clone()));
+        change(load);
+        self.ranking.insert((load.tasks, node.clone()));
+        self.forget(node);
     }
 }
 

@@ -9,11 +9,12 @@
 
 mod failures;
 pub mod filter;
+pub(crate) mod fit;
 mod fleet;
 pub(crate) mod rebalance;
 mod retry;
 mod spread;
-pub(crate) mod successor;
+mod successor;
 
 pub use failures::Failures;
 pub use fleet::{Fleet, Load};
@@ -21,13 +22,14 @@ pub(crate) use fleet::{load_of, load_without};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::orchestrator::succession;
+use crate::replacement::{self, is_serving, order};
 use crate::task::{PENDING, is_lost, is_wanted};
 use crate::volumes;
 use crate::{data, moves, node_loss, standby};
 use filter::Pipeline;
 use retry::Retry;
 use shoal_raft_objects::{ConditionKind, Node, NodeId, ServiceId, Task, TaskId, TaskState};
+use shoal_raft_store::State;
 use spread::{Candidate, Tree};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,6 +45,7 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
     }
     memory.failures.forget_older(draft.now);
     memory.fleet.refresh(draft);
+    discount_outgoing(draft.state(), &mut memory.fleet, &groups);
     // First the tasks that only one node will do for: others could take their room.
     for ((service, _), tasks) in &mut groups {
         let mut with_volumes = Vec::new();
@@ -86,6 +89,20 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
             place_free(draft, memory, &service, &tasks, retry.as_ref());
         }
     }
+}
+
+/// A replica counts once for the spread, although it has two tasks until its switch.
+fn discount_outgoing(state: &State, fleet: &mut Fleet, groups: &Groups) {
+    let tasks = groups.values().flatten();
+    let staged = tasks.filter(|task| task.slot != 0 && replacement::predecessor(state, task).is_some());
+    let services: BTreeSet<_> = staged.map(|task| &task.service_id).collect();
+    services
+        .into_iter()
+        .flat_map(|service| state.tasks_of_service(service))
+        .filter(|new| is_wanted(new))
+        .filter_map(|new| replacement::predecessor(state, new))
+        .filter(|old| is_serving(old) && !replacement::starts_first(state, old))
+        .for_each(|old| fleet.discount(old));
 }
 
 /// Stores the node of a `wait` replica in its new task, since the earlier task may be deleted before that node returns.
@@ -147,8 +164,8 @@ fn place_bound(draft: &mut Draft<'_>, memory: &mut Memory, tasks: &[Arc<Task>]) 
         let mut pipeline = Pipeline::new(task);
         let load = memory.fleet.load(&node.id);
         if pipeline.admits(&node, load) {
-            assign(draft, memory, task, &node);
-        } else {
+            assign(draft, memory, task, &node, None);
+        } else if !place_as_last_resort(draft, memory, task, &[node]) {
             refuse(draft, task, &Reasons::of(&pipeline));
         }
     }
@@ -183,7 +200,7 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
     if binding.nodes.is_empty() {
         return refuse(draft, task, &Reasons::new(&format!("{binding}{advice}"), ""));
     }
-    if binding.nodes.len() > 1 && successor::place(draft, memory, task, |node| binding.allows(node)) {
+    if binding.nodes.len() > 1 && successor::place_with_image(draft, memory, task) {
         return;
     }
     let mut pipeline = Pipeline::new(task);
@@ -193,11 +210,12 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
         .filter(|node| pipeline.admits(node, memory.fleet.load(&node.id)));
     let best = admitted.min_by_key(|node| {
         let is_taken = binding.nodes.len() > 1 && volumes::conflict(draft.state(), task, node).is_some();
-        (is_taken, memory.fleet.load(&node.id).of_service(&task.service_id))
+        (is_taken, memory.fleet.load(&node.id).staying(&task.service_id))
     });
     let reason = match best {
+        None if place_as_last_resort(draft, memory, task, &binding.nodes) => return,
         None => pipeline.explain_nodes(),
-        Some(node) => return assign(draft, memory, task, node),
+        Some(node) => return assign(draft, memory, task, node, None),
     };
     refuse(
         draft,
@@ -220,7 +238,7 @@ fn place_free(
     let allows = |node: &Node| !excluded.contains_key(&node.id);
     let tasks: Vec<_> = tasks
         .iter()
-        .filter(|task| !successor::place(draft, memory, task, allows))
+        .filter(|task| !is_postponed(draft, task) && !successor::place_with_image(draft, memory, task))
         .collect();
     if tasks.is_empty() {
         return;
@@ -228,18 +246,20 @@ fn place_free(
     let mut pipeline = Pipeline::new(first);
     let mut tree = Tree::new(first);
     let volumes = volumes::preferred(draft.state(), first);
-    let (mut admitted, mut ideal) = (Vec::new(), 0);
+    let (mut admitted, mut full, mut ideal) = (Vec::new(), Vec::new(), 0);
     for node in memory
         .fleet
         .emptiest_first()
         .filter_map(|id| draft.state().node(id))
     {
         let load = memory.fleet.load(&node.id);
-        tree.count(node, load.of_service(service));
+        tree.count(node, load.staying(service));
         if allows(node) && pipeline.admits(node, load) {
             let candidate = candidate(memory, first, &volumes, retry, node);
             ideal += usize::from(candidate.is_ideal());
             admitted.push((node, candidate));
+        } else if node.has_condition(ConditionKind::DiskFull) {
+            full.push(node.clone());
         }
         if tree.is_flat() && ideal >= tasks.len() + SPARE_CANDIDATES {
             break;
@@ -274,9 +294,10 @@ fn place_free(
         };
         match node {
             Some(node) => {
-                assign(draft, memory, task, &node);
+                assign(draft, memory, task, &node, None);
                 tree.replace_best(candidate(memory, task, &volumes, retry, &node));
             }
+            None if place_as_last_resort(draft, memory, task, &full) => {}
             None => refuse(
                 draft,
                 task,
@@ -286,6 +307,30 @@ fn place_free(
             ),
         }
     }
+}
+
+/// For a task that no node admits: its predecessor's place or, if the replica would be down, one of `nodes` whose disk is full.
+fn place_as_last_resort(
+    draft: &mut Draft<'_>,
+    memory: &mut Memory,
+    task: &Task,
+    nodes: &[Arc<Node>],
+) -> bool {
+    let state = draft.state();
+    if replacement::outgoing(state, task).is_some() {
+        return successor::place_instead(draft, memory, task);
+    }
+    let full = nodes
+        .iter()
+        .filter(|node| node.has_condition(ConditionKind::DiskFull) && task.move_id.is_empty());
+    let fitting = full.filter(|node| {
+        fit::Fit::new(state, task)
+            .despite_full_disks()
+            .on(node, &BTreeSet::new())
+    });
+    let best = fitting.min_by_key(|node| memory.fleet.load(&node.id).staying(&task.service_id));
+    best.inspect(|node| assign(draft, memory, task, node, None))
+        .is_some()
 }
 
 fn candidate(
@@ -300,7 +345,7 @@ fn candidate(
         impaired: is_impaired(node),
         failed_last: false,
         failures: memory.failures.penalty(&node.id, service, task.spec_version),
-        of_service: load.of_service(service),
+        of_service: load.staying(service),
         missing_volumes: volumes
             .iter()
             .filter(|holders| holders.binary_search(&node.id).is_err())
@@ -319,9 +364,9 @@ pub(crate) fn is_impaired(node: &Node) -> bool {
     node.has_condition(ConditionKind::MemoryPressure) || node.has_condition(ConditionKind::DataPathBroken)
 }
 
-fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) {
+fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node, instead_of: Option<&Task>) {
     let state = draft.state();
-    let obstacle = succession::obstacle(state, task, node)
+    let obstacle = order::obstacle(state, task, node)
         .or_else(|| moves::hold(state, task))
         .or_else(|| standby::tasks::hold(state, task, &node.id))
         .or_else(|| Some(data::missing(state, task, Some(&node.id))?.message))
@@ -339,7 +384,15 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) 
     // Docker's text.
     task.status.message = "scheduler assigned task to node".into();
     task.status.err.clear();
-    task.generic = filter::resources::given(&task, node, memory.fleet.load(&node.id));
+    let has_generic = |old: &&Task| !old.generic.is_empty();
+    let vacated = instead_of
+        .filter(has_generic)
+        .map(|old| load_without(draft.state(), &node.id, &[&old.id].into()));
+    task.generic = filter::resources::given(
+        &task,
+        node,
+        vacated.as_ref().unwrap_or(memory.fleet.load(&node.id)),
+    );
     task.volume_versions = standby::tasks::versions(draft.state(), &task);
     task.backup_counts = data::reverted::required(draft.state(), &task);
     task.existing_volumes = volumes::records::claim(draft, &task);

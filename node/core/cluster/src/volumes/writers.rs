@@ -93,7 +93,7 @@ impl<'a> Replica<'a> {
         written.first()?;
         let apart = written.iter().all(|name| name.per_replica);
         let others = state.tasks_of_node(node).filter(|other| {
-            // `orchestrator::succession` orders the tasks of one replica.
+            // `replacement::order` orders the tasks of one replica.
             let is_harmless = other.service_id == task.service_id && (other.slot == task.slot || apart);
             is_assigned(other) && may_have_data(other) && !is_harmless && counts(other)
         });

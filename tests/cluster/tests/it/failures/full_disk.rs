@@ -94,6 +94,23 @@ fn a_daemon_starts_and_frees_space_on_a_full_disk() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_replica_restarts_on_its_only_node_despite_disk_full() {
+    let mut c = Cluster::form(1, 1);
+    let disk = move_to_small_disk(&mut c.hosts[1]);
+    c.await_ready(2);
+    c.sleepers(0, "db", 1, &["--constraint", "node.role==worker"]);
+    leave_free(&disk, 1 << 20);
+    await_listed(&c.hosts[0], "disk-full", true);
+    let worker = &c.hosts[1];
+    let old = ok(worker, "ps -q");
+    ok(worker, &format!("kill {old}"));
+    eventually("another task runs", SOON, || {
+        Some(ok(worker, "ps -q")).filter(|new| !new.is_empty() && *new != old)
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_task_names_the_disk_that_cannot_take_its_image() {
     let mut c = Cluster::form(1, 1);
     let disk = move_to_small_disk(&mut c.hosts[1]);

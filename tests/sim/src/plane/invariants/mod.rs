@@ -13,6 +13,7 @@ pub mod scheduler_obeys;
 pub mod secret_versions_kept;
 pub mod stays_with_volume;
 pub mod stops_have_reasons;
+pub mod successor_prepared;
 
 use shoal_raft_store::State;
 
@@ -22,7 +23,7 @@ pub type Verdict = Result<(), String>;
 type Check = fn(&State, &State) -> Verdict;
 
 /// All of them, with their names.
-pub const ALL: [(&str, Check); 13] = [
+pub const ALL: [(&str, Check); 14] = [
     ("bounded_history", bounded_history::check),
     ("failure_by_stage", failure_by_stage::check),
     ("forward_only", forward_only::check),
@@ -36,6 +37,7 @@ pub const ALL: [(&str, Check); 13] = [
     ("secret_versions_kept", secret_versions_kept::check),
     ("stays_with_volume", stays_with_volume::check),
     ("stops_have_reasons", stops_have_reasons::check),
+    ("successor_prepared", successor_prepared::check),
 ];
 
 /// Panics with the name of the first invariant that the entry violates.

@@ -1,8 +1,9 @@
-//! A task is given to a node only if, in the very state it is given in, the node may have it.
+//! A task is given to a node only if, in the very state it is given in, the node may have it. A task that is held back
+//! may count on the room of its predecessor, and is checked again when it is released.
 
 use super::{Verdict, changed};
 use shoal_node_core_cluster::constraint;
-use shoal_raft_objects::{Task, TaskState};
+use shoal_raft_objects::{Node, Task, TaskState};
 use shoal_raft_store::State;
 
 pub fn check(before: &State, after: &State) -> Verdict {
@@ -12,6 +13,16 @@ pub fn check(before: &State, after: &State) -> Verdict {
         if given {
             one(before, after, new)
                 .map_err(|why| format!("{} was given to {}: {why}", new.id, new.node_id))?;
+        }
+        let is_released =
+            new.desired == TaskState::Running && old.is_some_and(|old| old.desired == TaskState::Ready);
+        let is_beside = |other: &Task| other.id != new.id && is_same_replica(other, new) && is_live(other);
+        if is_released
+            && is_live(new)
+            && after.tasks_of_node(&new.node_id).any(|other| is_beside(other))
+            && let Some(node) = after.node(&new.node_id)
+        {
+            has_room(after, node, new).map_err(|why| format!("{} started on {}: {why}", new.id, node.id))?;
         }
     }
     Ok(())
@@ -29,10 +40,24 @@ fn one(before: &State, after: &State, task: &Task) -> Verdict {
     if !schedulable(after) && schedulable(before) {
         return Err("it takes no tasks".into());
     }
-    let holders: Vec<_> = after
-        .tasks_of_node(&task.node_id)
-        .filter(|t| t.status.state >= TaskState::Assigned && !t.status.state.is_terminal())
-        .collect();
+    has_room(after, node, task)
+}
+
+fn is_live(task: &Task) -> bool {
+    task.status.state >= TaskState::Assigned && !task.status.state.is_terminal()
+}
+
+fn is_same_replica(a: &Task, b: &Task) -> bool {
+    (&a.service_id, a.slot) == (&b.service_id, b.slot)
+}
+
+fn has_room(state: &State, node: &Node, task: &Task) -> Verdict {
+    let live = || state.tasks_of_node(&node.id).filter(|t| is_live(t));
+    let is_outgoing = |old: &Task| {
+        old.desired > TaskState::Ready
+            && live().any(|new| new.desired == TaskState::Ready && is_same_replica(old, new))
+    };
+    let holders: Vec<_> = live().filter(|t| !is_outgoing(t)).collect();
     let reserved = |pick: fn(&Task) -> i64| holders.iter().map(|t| pick(t)).sum::<i64>();
     if cpus(task) > 0 && reserved(cpus) > node.description.nano_cpus {
         return Err("its processors are overcommitted".into());

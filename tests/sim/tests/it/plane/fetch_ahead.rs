@@ -7,7 +7,7 @@ use shoal_tests_sim::plane::world::World;
 use std::time::Duration;
 
 /// Runs `web` with these options.
-fn deploy(mut world: World, options: &str) -> World {
+pub(super) fn deploy(mut world: World, options: &str) -> World {
     play(
         &mut world,
         &format!("create web parallelism=1 monitor=1s {options}; run 15s"),
@@ -15,15 +15,15 @@ fn deploy(mut world: World, options: &str) -> World {
     world
 }
 
-fn play(world: &mut World, lines: &str) {
+pub(super) fn play(world: &mut World, lines: &str) {
     lines.split(';').for_each(|line| perform(world, line));
 }
 
-fn running(world: &World) -> usize {
+pub(super) fn running(world: &World) -> usize {
     world.running(&world.service("web").unwrap().id)
 }
 
-fn message(world: &World) -> String {
+pub(super) fn message(world: &World) -> String {
     world
         .service("web")
         .unwrap()
@@ -48,7 +48,7 @@ fn ordered(world: &World) -> Vec<&str> {
         .collect()
 }
 
-fn set_download(world: &mut World, node: &str, end: Time) {
+pub(super) fn set_download(world: &mut World, node: &str, end: Time) {
     let host = world
         .hosts
         .values_mut()
@@ -194,14 +194,14 @@ fn new_constraints_wait_for_the_new_image() {
 }
 
 /// `web` runs on n1, and n2 is empty.
-fn beside_an_empty_node(world: World, options: &str) -> World {
+pub(super) fn beside_an_empty_node(world: World, options: &str) -> World {
     let mut world = deploy(world, options);
     perform(&mut world, "join n2");
     world
 }
 
 /// No replica is down for a second, and none runs twice.
-fn stays_up(world: &mut World, seconds: usize, case: &str) {
+pub(super) fn stays_up(world: &mut World, seconds: usize, case: &str) {
     let (replicas, mut down_since) = (running(world), None);
     watch(world, seconds, |world| {
         let agents = world.hosts.values().map(|host| &host.agent);
@@ -285,11 +285,6 @@ fn a_stalled_new_node_pauses_the_update_until_it_is_resumed() {
         "{paused}"
     );
     assert_eq!((running(&world), on_n1(&world)), (1, 1));
-    let explained = explain(&world.state, &world.service("web").unwrap());
-    assert_eq!(
-        explained.waiting[0].reason,
-        "it waits for the update to be resumed"
-    );
     perform(&mut world, "update web");
     stays_up(&mut world, 5, "resumed");
     assert_eq!((message(&world).as_str(), on_n1(&world)), ("update completed", 0));
@@ -331,11 +326,8 @@ fn a_strict_replica_runs_until_its_paused_node_is_active() {
     let mut world = beside_an_empty_node(World::new(1, 1), "replicas=1 volume=data affinity=strict");
     play(&mut world, "pause n1; update web image=large");
     stays_up(&mut world, 30, "paused");
-    let notes = explain(&world.state, &world.service("web").unwrap()).notes;
-    assert!(
-        notes.contains(&"The update of web.1 waits: node n1 is paused.".into()),
-        "{notes:?}"
-    );
+    let waiting = explain(&world.state, &world.service("web").unwrap()).waiting;
+    assert!(waiting[0].reason.contains("n1: node is paused"), "{waiting:?}");
     perform(&mut world, "activate n1");
     stays_up(&mut world, 15, "active");
     assert_eq!(message(&world), "update completed");

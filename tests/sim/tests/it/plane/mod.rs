@@ -9,6 +9,7 @@ mod node_loss;
 mod operators;
 mod random;
 mod rebalance;
+mod replacements;
 mod restarts;
 mod schedules;
 mod start_first;

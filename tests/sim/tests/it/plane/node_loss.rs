@@ -211,9 +211,9 @@ fn a_paused_update_does_not_spread_to_lost_tasks() {
             3,
             "create web replicas=3; run 2s; update web image=broken; run 10s",
         );
-        assert_eq!(spread(&world), [0, 1, 1]);
+        assert_eq!(spread(&world), [1, 1, 1]);
         play(&mut world, &format!("{loss}; run 20s"));
-        assert_eq!(containers(&world).len(), 2, "{loss}");
+        assert_eq!(containers(&world).len(), 3, "{loss}");
     }
 }
 
@@ -324,6 +324,31 @@ fn a_disk_fault_uses_no_restart_attempt() {
     play(&mut world, "crash web; run 12s");
     assert_eq!(spread(&world), [0, 0, 1]);
     assert!(world.state.tasks().iter().all(|task| task.restarts == 0));
+}
+
+#[test]
+fn a_full_disk_does_not_forbid_the_only_node() {
+    for options in [
+        "mode=global",
+        "volume=data",
+        "constraint=node.hostname==n1",
+        "shoal.node-loss=wait",
+    ] {
+        let mut world = cluster(3, &format!("create db attempts=1 {options}; run 2s"));
+        report(&mut world, "n1", ConditionKind::DiskFull);
+        for expected in [1, 1, 0] {
+            play(&mut world, "crash db; run 7s");
+            assert_eq!(spread(&world)[0], expected, "{options}");
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_may_not_restart_waits_for_its_node() {
+    let mut world = cluster(2, "create once restart=none; run 2s; cut n1; run 300s");
+    assert_eq!(spread(&world), [1, 0]);
+    play(&mut world, "kill n1; drain n1; run 2s");
+    assert_eq!(spread(&world), [0, 1]);
 }
 
 #[test]

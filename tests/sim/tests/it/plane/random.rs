@@ -28,7 +28,9 @@ pub(super) fn service(name: &str, image: &str, replicas: u64) -> ServiceSpec {
 }
 
 /// Changes of a service, as stories write them.
-const OPTIONS: [&str; 15] = [
+const OPTIONS: [&str; 17] = [
+    "constraint=node.id==typo deadline=5s",
+    "constraint=node.id!=n1",
     "shoal.node-loss=wait",
     "shoal.node-loss=at-most-once",
     "shoal.node-loss=replace",
@@ -147,7 +149,11 @@ fn calm(world: &mut World) {
                 config.failure_action = "pause".into();
             }
         });
-        update(world, name, "image=web cpus=0 deadline=2m");
+        update(
+            world,
+            name,
+            "image=web cpus=0 deadline=2m constraint=node.id!=typo",
+        );
     }
     world.run(Duration::from_secs(240));
     // A replica with a conflict keeps its lane, and the others need their turn.

@@ -117,7 +117,7 @@ fn a_failed_update_does_not_spread_through_a_stop() {
     assert!(world.command("web", Restart).is_err());
     send(world, Stop, &["web", "held"], "30s");
     send(world, Start, &["web", "held"], "30s");
-    assert_eq!(["web", "held"].map(|name| running(world, name).len()), [2, 1]);
+    assert_eq!(["web", "held"].map(|name| running(world, name).len()), [3, 1]);
 }
 
 #[test]

@@ -6,6 +6,8 @@ use shoal_raft_objects::TaskState;
 use shoal_tests_sim::plane::world::World;
 
 const STRICT: &str = "volume=data affinity=strict";
+/// An update that cannot start stops only a task that does not serve.
+const STOP_SERVING: &str = "update a image=unhealthy";
 
 fn with_records(nodes: usize) -> World {
     let mut world = World::new(1, nodes);
@@ -181,6 +183,7 @@ fn a_volume_dropped_from_a_spec_is_free_at_once() {
             &[
                 &format!("create a {STRICT}"),
                 &format!("create b {STRICT}"),
+                STOP_SERVING,
                 "update a cpus=999",
             ],
         );
@@ -198,6 +201,7 @@ fn a_rollback_waits_for_the_volumes_new_writer() {
                 &mut world,
                 &[
                     &format!("create a {STRICT}"),
+                    STOP_SERVING,
                     &format!("update a volume=other {fault}"),
                     &format!("create b {STRICT}"),
                     "rollback a",
@@ -229,8 +233,9 @@ fn a_rollback_regains_a_volume_that_no_other_has_taken() {
 #[test]
 fn a_second_writer_does_not_return_when_its_history_is_deleted() {
     let mut world = with_records(1);
-    let lines: [&str; 4] = [
+    let lines: [&str; 5] = [
         &format!("create a {STRICT}"),
+        STOP_SERVING,
         "update a volume=other image=broken",
         &format!("create b {STRICT}"),
         "rollback a",

@@ -3,8 +3,9 @@
 use super::policy::UpdatePolicy;
 use super::status::{self, Cause};
 use crate::orchestrator::Scene;
-use crate::task::{is_over, is_wanted};
-use shoal_raft_objects::{Service, Task, TaskState};
+use crate::task::{is_on_lost_node, is_over, is_wanted, waits_for};
+use crate::{enforcer, node_loss, replacement};
+use shoal_raft_objects::{Service, StopReason, Task, TaskState};
 use std::time::Duration;
 
 /// Counts the failures, and stops the update past the ratio. Runs before anything replaces the failed tasks.
@@ -13,6 +14,10 @@ use std::time::Duration;
 /// ports and addresses before tasks are made from it.
 pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) -> bool {
     let policy = UpdatePolicy::of(service);
+    if let Some(stuck) = stuck_successor(scene, service) {
+        super::stop(scene, service, &policy, stuck);
+        return true;
+    }
     let failed = ended_early(scene, service, policy.monitor);
     let Some(first) = failed.first().filter(|_| status::is_under_way(service)) else {
         return false;
@@ -37,6 +42,34 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
     }
     scene.draft.update_service(service);
     stops
+}
+
+/// The deadline ends early for a replica that needs a task now. Once the update has stopped, it gets one of its own version.
+fn stuck_successor(scene: &Scene<'_, '_>, service: &Service) -> Option<Cause> {
+    let state = scene.draft.state();
+    let tasks = || state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
+    let needs_task = |old: &Task| {
+        let is_drained = || enforcer::must_leave(state, service, old) == Some(StopReason::NodeDrained);
+        let is_lost = || is_on_lost_node(state, old) && node_loss::delay(state, old).is_none();
+        old.desired == TaskState::Running
+            && (is_over(old) || is_lost() || is_drained())
+            && scene.is_dirty(service, old)
+    };
+    if !status::is_under_way(service) {
+        return None;
+    }
+    // The cheap test first: most updates have no such task.
+    let mut delayed = tasks()
+        .filter(|new| new.desired == TaskState::Ready && (new.restarts > 0 || !new.status.err.is_empty()))
+        .peekable();
+    delayed.peek()?;
+    tasks().find(|old| needs_task(old))?;
+    let new = delayed.find(|new| !scene.is_dirty(service, new) && replacement::is_stuck(state, new))?;
+    let why = waits_for(state, new);
+    Some(Cause::Deadline(format!(
+        "task {} was not ready when a replica needed it: {why}",
+        new.id
+    )))
 }
 
 fn ended_early(scene: &mut Scene<'_, '_>, service: &Service, monitor: Duration) -> Vec<Task> {

@@ -1,10 +1,11 @@
-//! An old task is stopped only once its node has the new image.
+//! Replicas take their turn once their node has the new image, so that a slow download holds no lane.
 
 use super::deadline;
 use super::policy::UpdatePolicy;
 use super::status::Cause;
 use crate::images::ahead::{self, Fetch};
 use crate::orchestrator::Slot;
+use crate::replacement::is_serving;
 use shoal_api_types::durations;
 use shoal_raft_objects::{Node, Service, ServiceImage, Task, Time};
 use shoal_raft_store::State;
@@ -66,7 +67,7 @@ fn of_slot<'a>(
     service: &'a Service,
     slot: &'a Slot,
 ) -> Option<(&'a Task, &'a Node, Fetch<'a>)> {
-    let old = slot.tasks.iter().rfind(|task| ahead::is_serving(task))?;
+    let old = slot.tasks.iter().rfind(|task| is_serving(task))?;
     let Some(node) = ahead::node(state, service, old) else {
         // This node is not asked, but no other could fetch a missing image either.
         let ServiceImage::Missing(error) = service.image.as_deref()? else {

@@ -4,32 +4,31 @@
 //! update has taken in hand holds a task marked `by_update`; until that task runs (and for the configured delay
 //! after), it occupies one of `parallelism` lanes. Scaling during an update changes the set of slots and nothing else.
 
-mod blocked;
 mod closed_port;
 mod deadline;
 mod failures;
 mod fetches;
 mod policy;
 mod postponed;
-mod staged;
 mod status;
 
 pub(crate) use deadline::progress_deadline;
 pub(crate) use failures::stops_on_failures;
 pub(crate) use fetches::awaited_fetch;
+pub(crate) use policy::UpdatePolicy;
 pub(crate) use postponed::postponement;
-pub(crate) use staged::is_staged;
 pub(crate) use status::{is_paused, is_under_way};
 
 use super::slot::Slot;
-use super::{Scene, current, rebalance, succession};
-use crate::node_loss;
+use super::{Scene, current, rebalance};
+use crate::moves;
+use crate::replacement::{self, is_serving};
+use crate::scheduler::filter::disk;
 use crate::step::earliest;
-use crate::task::{self, is_over, shut_down};
+use crate::task::{self, is_over};
 use fetches::Fetches;
-use policy::{FailureAction, UpdatePolicy};
-use shoal_node_core_host::task::addresses::has_fixed;
-use shoal_raft_objects::{NodeId, Service, StopReason, Task, TaskState, Time};
+use policy::FailureAction;
+use shoal_raft_objects::{Service, StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use status::Cause;
 use std::sync::Arc;
@@ -56,24 +55,22 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     let service = &*current(scene, service);
     let mut policy = UpdatePolicy::of(service);
     let mut progress = Progress::default();
-    let (mut dirty, mut refused) = (Vec::new(), Vec::new());
+    let (mut dirty, mut rejected) = (Vec::new(), None);
     for slot in slots {
         match look(scene, service, slot) {
             Look::Dirty => dirty.push(slot),
             Look::Clean => {}
-            Look::Taken(new) => {
-                if blocked::is_refused(slot, &new) {
-                    refused.push((slot, new.clone()));
-                }
-                progress.follow(scene, service, &policy, slot, new);
-            }
+            Look::Rejected(task) => rejected = Some(task),
+            Look::Taken(new) => progress.follow(scene, service, &policy, slot, new),
         }
     }
     if is_paused(service) {
         return progress.wake_at;
     }
-    if let Some(task) = progress.overdue.take().filter(|_| is_under_way(service)) {
-        // Neither the ratio nor "continue" applies: going on would stop running tasks for others that cannot start.
+    // A move brings the data to a node that meets new constraints, however long that takes.
+    let has_deadline = || is_under_way(service) && !moves::is_moving(scene.draft.state(), &service.id);
+    if let Some(task) = progress.overdue.take().filter(|_| has_deadline()) {
+        // Neither the ratio nor "continue" applies: the next tasks would be stuck too.
         let state = scene.draft.state();
         let cause = if closed_port::is_waiting(&task) {
             if closed_port::rolls_back(state, service, &task) {
@@ -91,15 +88,20 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     if !dirty.is_empty() || (left > 0 && (service.update_status.is_none() || is_under_way(service))) {
         status::begin(scene, service, left as u64);
     } else if left == 0 && !progress.monitoring {
-        status::complete(scene, service);
+        match rejected.filter(|_| is_under_way(service)) {
+            Some(task) => stop(scene, service, &policy, Cause::TaskEnded(task)),
+            None => status::complete(scene, service),
+        }
     }
     let (state, service) = (scene.draft.state(), &*current(scene, service));
     let mut fetches = Fetches::default();
-    let mut blocked = blocked::by_old_tasks(state, slots, refused);
-    blocked.retain(|(slot, _)| !fetches.delays(state, service, slot));
     dirty.retain(|slot| {
-        let overlaps =
-            || policy.start_first && running(slot).is_some_and(|old| may_overlap(state, service, old));
+        let overlaps = || {
+            policy.start_first
+                && slot
+                    .wanted()
+                    .any(|old| is_serving(old) && replacement::starts_first(state, old))
+        };
         postponement(state, service, slot).is_none() && (overlaps() || !fetches.delays(state, service, slot))
     });
     // A stalled node stops the update only after the others have had their turn.
@@ -113,16 +115,8 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         stop(scene, service, &policy, cause);
         return None;
     }
-    for (slot, new) in blocked {
-        if scene.draft.is_full() {
-            break;
-        }
-        // A task cannot be held back once it is wanted running, so another takes its place. It leaves no history.
-        replace(scene, service, slot, Order::InPlace);
-        shut_down(scene.draft, &new, TaskState::Remove, StopReason::Updated);
-    }
-    // What does not run loses nothing by being replaced first.
-    dirty.sort_by_key(|slot| (slot.is_running(), slot.number));
+    // What does not run loses nothing by being replaced first. A successor that may be stuck would hold its lane, so it is last.
+    dirty.sort_by_cached_key(|slot| (slot.is_running(), is_on_closed_node(state, slot), slot.number));
     for slot in dirty
         .into_iter()
         .take(policy.lanes.saturating_sub(progress.busy_lanes))
@@ -130,11 +124,9 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         if scene.draft.is_full() {
             break;
         }
-        let order = match policy.start_first {
-            true => Order::StartFirst,
-            false => Order::StopFirst,
-        };
-        replace(scene, service, slot, order);
+        let mut new = task::new(service, slot.number, slot.node.clone(), scene.wall(), scene.ids);
+        new.by_update = true;
+        replacement::request(scene, slot, new, StopReason::Updated);
     }
     progress.wake_at
 }
@@ -171,17 +163,13 @@ impl Progress {
         let monitored = runs && self.awaits(new.meta.entered.after(policy.monitor), now);
         let is_confirmed = runs && !task::is_on_lost_node(scene.draft.state(), &new);
         let proven = is_confirmed && !(monitored && policy.keeps_old());
-        // A paused update stops no task for a version that has not run.
-        let is_due = !is_paused(service)
-            && staged::is_prepared(scene.draft.state(), &new)
-            && !new.start_after.is_some_and(|at| self.awaits(at, now));
-        if proven || is_due {
-            retire_others(scene, slot, &new);
+        if proven {
+            replacement::confirm(scene, slot, &new, StopReason::Updated);
         }
         // The slot's failure was counted and tolerated. The restart policy has it now, and the update goes on.
         if !new.by_update && new.restarts > 0 {
             // It does not complete while the old version serves the replica.
-            if staged::is_staged(scene.draft.state(), &new) {
+            if replacement::predecessor(scene.draft.state(), &new).is_some() {
                 self.unfinished += 1;
                 if deadline::retries_overdue_at(service, &new).is_some_and(|at| !self.awaits(at, now)) {
                     self.overdue.get_or_insert(new);
@@ -215,6 +203,8 @@ enum Look {
     Clean,
     /// Waits for its turn.
     Dirty,
+    /// Keeps its old task, because this one was rejected and the restart policy allows no other.
+    Rejected(TaskId),
     /// Replaced by this task, which may not run yet.
     Taken(Arc<Task>),
 }
@@ -233,6 +223,11 @@ fn look(scene: &Scene<'_, '_>, service: &Service, slot: &Slot) -> Look {
     };
     let clean: Vec<_> = slot.wanted().filter(|task| !dirty(task)).collect();
     let several = slot.wanted().count() > 1;
+    let is_evicted =
+        |task: &&Arc<Task>| replacement::awaits_successor(scene.draft.state(), service, task).is_some();
+    if several && clean.iter().any(is_evicted) {
+        return Look::Clean;
+    }
     // Several clean tasks: the one that is furthest, the older of equals.
     let best = clean
         .into_iter()
@@ -240,63 +235,17 @@ fn look(scene: &Scene<'_, '_>, service: &Service, slot: &Slot) -> Look {
         .max_by_key(|task| (!is_over(task), task.status.state))
         .cloned();
     match best {
-        None if slot.rested().is_some_and(given_up) => Look::Clean,
-        None => Look::Dirty,
+        None => match slot.rested().filter(|last| given_up(last)) {
+            Some(last) if last.status.state == TaskState::Rejected => Look::Rejected(last.id.clone()),
+            Some(_) => Look::Clean,
+            None => Look::Dirty,
+        },
         Some(task) if task.by_update || several => Look::Taken(task),
         Some(_) => Look::Clean,
     }
 }
 
-/// The new task runs well, or waits only for this: what it was made for may go.
-fn retire_others(scene: &mut Scene<'_, '_>, slot: &Slot, new: &Task) {
-    for old in slot.wanted().filter(|task| task.id != new.id) {
-        shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
-    }
-}
-
-/// Whether the old task can be left running beside its successor.
-fn may_overlap(state: &State, service: &Service, old: &Task) -> bool {
-    !has_fixed(&old.spec)
-        && !has_fixed(&service.spec.task_template)
-        && old.lease.is_none()
-        && node_loss::Policy::of(&service.spec).lease().is_none()
-        && !crate::volumes::is_exclusive(state, old)
-}
-
-fn running(slot: &Slot) -> Option<&Arc<Task>> {
-    slot.wanted().find(|task| task.status.state == TaskState::Running)
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Order {
-    StartFirst,
-    StopFirst,
-    /// Stop-first, and the new task needs the old one's room.
-    InPlace,
-}
-
-fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, order: Order) {
-    let node = if slot.number == 0 {
-        slot.node.clone()
-    } else {
-        NodeId::default()
-    };
-    let mut new = task::new(service, slot.number, node, scene.wall(), scene.ids);
-    new.by_update = true;
-    let state = scene.draft.state();
-    let overlaps =
-        order == Order::StartFirst && running(slot).is_some_and(|old| may_overlap(state, service, old));
-    let kept = running(slot)
-        .filter(|old| overlaps || (order != Order::InPlace && staged::is_needed(state, service, old, &new)));
-    // What an update before this one had begun is not waited for: two at a time, never three.
-    for old in slot
-        .wanted()
-        .filter(|old| kept.is_none_or(|kept| kept.id != old.id))
-    {
-        shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
-    }
-    if !overlaps {
-        succession::hold_back(scene.draft.state(), &mut new);
-    }
-    scene.draft.create_task(new);
+fn is_on_closed_node(state: &State, slot: &Slot) -> bool {
+    let mut nodes = slot.wanted().filter_map(|task| state.node(&task.node_id));
+    nodes.any(|node| !node.is_schedulable() || disk::fault(node).is_some())
 }

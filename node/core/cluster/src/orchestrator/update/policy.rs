@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Docker's default time that a new task is watched for failure.
 const MONITOR: Duration = Duration::from_secs(5);
 
-pub(super) struct UpdatePolicy {
+pub(crate) struct UpdatePolicy {
     /// How many slots are replaced at a time; at least 1.
     pub lanes: usize,
     pub delay: Duration,
@@ -19,7 +19,7 @@ pub(super) struct UpdatePolicy {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum FailureAction {
+pub(crate) enum FailureAction {
     Pause,
     Continue,
     Rollback,

@@ -2,12 +2,9 @@
 
 use crate::node_loss;
 use crate::orchestrator::Slot;
-use crate::scheduler::filter::{Pipeline, disk};
-use crate::scheduler::load_of;
-use crate::task::prototype;
 use crate::volumes;
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{Availability, Service, Task, TaskState};
+use shoal_raft_objects::{Service, Task};
 use shoal_raft_store::State;
 
 /// Returns the reason why the slot's turn has to wait.
@@ -17,18 +14,7 @@ pub(crate) fn postponement(state: &State, service: &Service, slot: &Slot) -> Opt
             return Some(binding.to_string());
         }
         let node = state.node(&task.node_id)?;
-        if node_loss::delay(state, task).is_some() {
-            return Some(format!("node {} is down", node.display_name()));
-        }
-        let obstacle = match disk::fault(node) {
-            Some(fault) => format!("has the condition {}", fault.kind.name()),
-            None if node.spec.availability == Availability::Pause && volumes::is_exclusive(state, task) => {
-                "is paused".into()
-            }
-            None => return None,
-        };
-        (task.status.state == TaskState::Running && !fits_elsewhere(state, service, slot))
-            .then(|| format!("node {} {obstacle}", node.display_name()))
+        node_loss::delay(state, task).map(|_| format!("node {} is down", node.display_name()))
     })
 }
 
@@ -44,22 +30,4 @@ fn awaited_data(state: &State, service: &Service, task: &Task) -> Option<volumes
     };
     let binding = volumes::binding(state, &next)?;
     (binding.is_for_data() && !binding.nodes.iter().any(|node| node.is_schedulable())).then_some(binding)
-}
-
-fn fits_elsewhere(state: &State, service: &Service, slot: &Slot) -> bool {
-    let mut next = Task {
-        slot: slot.number,
-        ..prototype(state, service)
-    };
-    // For the names of volumes.
-    next.service.name.clone_from(&service.spec.name);
-    next.service.labels.clone_from(&service.spec.labels);
-    let mut pipeline = Pipeline::new(&next);
-    slot.number != 0
-        && volumes::binding(state, &next).is_none()
-        && node_loss::home(state, &next).is_none()
-        && state
-            .nodes()
-            .iter()
-            .any(|node| pipeline.admits(node, &load_of(state, &node.id)))
 }

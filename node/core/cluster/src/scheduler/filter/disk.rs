@@ -1,9 +1,15 @@
-//! No new task for a node whose disk is full or hung.
+//! A node whose disk is hung gets no task, and one whose disk is full only as a last resort.
 
 use super::{Filter, Load, on_nodes};
 use shoal_raft_objects::{Condition, ConditionKind, Node};
 
-pub struct Disk;
+pub struct Disk {
+    pub may_be_full: bool,
+}
+
+pub fn is_hung(node: &Node) -> bool {
+    node.has_condition(ConditionKind::DiskHung)
+}
 
 /// The condition that keeps the node from creating containers.
 pub fn fault(node: &Node) -> Option<&Condition> {
@@ -13,7 +19,7 @@ pub fn fault(node: &Node) -> Option<&Condition> {
 
 impl Filter for Disk {
     fn admits(&self, node: &Node, _: &Load) -> bool {
-        fault(node).is_none()
+        fault(node).is_none() || (self.may_be_full && !is_hung(node))
     }
 
     fn explain(&self, nodes: u64) -> String {

@@ -32,9 +32,28 @@ pub struct Pipeline {
 
 impl Pipeline {
     pub fn new(task: &Task) -> Self {
+        Self::with_disk(task, disk::Disk { may_be_full: false })
+    }
+
+    pub(crate) fn despite_full_disks(task: &Task) -> Self {
+        Self::with_disk(task, disk::Disk { may_be_full: true })
+    }
+
+    /// Applies only the filters that depend on the load. Most tasks have none.
+    pub(crate) fn has_room(task: &Task, node: &Node, load: impl FnOnce() -> Load) -> bool {
+        let load = std::cell::LazyCell::new(load);
+        let filters = [
+            resources::filter(task),
+            host_ports::filter(task),
+            max_replicas::filter(task),
+        ];
+        filters.iter().flatten().all(|filter| filter.admits(node, &load))
+    }
+
+    fn with_disk(task: &Task, disk: disk::Disk) -> Self {
         let filters = [
             Some(Box::new(ready::Ready) as Box<dyn Filter>),
-            Some(Box::new(disk::Disk)),
+            Some(Box::new(disk)),
             allow_list::filter(task),
             resources::filter(task),
             constraints::filter(task),

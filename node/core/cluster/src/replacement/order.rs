@@ -1,8 +1,9 @@
 //! When a task may start after the earlier tasks of its replica.
 
-use super::{nanos, update};
+use super::{is_staged, outgoing};
 use crate::lease;
 use crate::node_loss::{self, relatives};
+use crate::orchestrator::nanos;
 use crate::task::{is_on_lost_node, is_wanted, occupies};
 use shoal_raft_objects::{FeatureLevel, Node, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
@@ -27,14 +28,14 @@ fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a A
 
 /// Keeps `new` from starting while an earlier task of its replica is still to stop.
 pub(crate) fn hold_back(state: &State, new: &mut Task) {
-    if in_the_way(state, new).next().is_some() || update::is_staged(state, new) {
+    if in_the_way(state, new).next().is_some() || outgoing(state, new).is_some() {
         new.desired = TaskState::Ready;
     }
 }
 
 /// The time at which a task that was held back may start; `None` while it waits without a deadline.
-pub(super) fn start_time(state: &State, task: &Task) -> Option<Time> {
-    if update::is_staged(state, task) {
+pub(crate) fn start_time(state: &State, task: &Task) -> Option<Time> {
+    if is_staged(state, task) {
         return None;
     }
     // The scheduler checks this for a task without a node.

@@ -1,0 +1,117 @@
+//! Replaces the serving tasks of a node that is drained, or that no longer meets their constraints.
+
+use super::pair::{can_stage, is_serving};
+use super::{confirm, request};
+use crate::enforcer;
+use crate::orchestrator::{Scene, Slot, restart, update};
+use crate::task::{self, ended_by_itself, is_assigned, is_on_lost_node, is_over, is_wanted};
+use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
+use shoal_raft_store::State;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A drain stops a task after this long if no node takes its successor.
+const UNPLACED_TIMEOUT: Duration = Duration::from_secs(10);
+/// A drain stops every task after this long.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+/// Since when this leader knows that a node is drained.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Drains(BTreeMap<NodeId, Time>);
+
+impl Drains {
+    pub fn observe(&mut self, state: &State, id: &NodeId, now: Time) {
+        if state
+            .node(id)
+            .is_some_and(|node| node.spec.availability == Availability::Drain)
+        {
+            self.0.entry(id.clone()).or_insert(now);
+        } else {
+            self.0.remove(id);
+        }
+    }
+}
+
+/// The reason why `old` has to leave its node, if it keeps serving until a successor is prepared.
+pub(crate) fn awaits_successor(state: &State, service: &Service, old: &Task) -> Option<StopReason> {
+    enforcer::must_leave(state, service, old).filter(|reason| {
+        matches!(reason, StopReason::NodeDrained | StopReason::Constraints)
+            && is_serving(old)
+            && old.slot != 0
+            && old.job_iteration.is_none()
+            && !is_on_lost_node(state, old)
+            && !enforcer::is_off_its_data(state, old)
+            && can_stage(state, old, old)
+    })
+}
+
+/// Requests and confirms the successor of `old`. Returns the time at which a drain stops waiting for it.
+pub(crate) fn evict(
+    scene: &mut Scene<'_, '_>,
+    service: &Service,
+    slot: &Slot,
+    old: &Task,
+    reason: StopReason,
+) -> Option<Time> {
+    let state = scene.draft.state();
+    let others = slot.wanted().filter(|task| task.id != old.id);
+    let mut others = others.filter_map(|task| state.task(&task.id));
+    let Some(new) = others.find(|task| is_wanted(task)).cloned() else {
+        // A successor that has ended in this step is followed in the next.
+        if slot.wanted().count() == 1 {
+            let new = successor(scene, service, slot, old);
+            request(scene, slot, new, reason);
+        }
+        return None;
+    };
+    let timeout = match is_assigned(&new) || new.status.err.is_empty() {
+        true => DRAIN_TIMEOUT,
+        false => UNPLACED_TIMEOUT,
+    };
+    let deadline = scene.drains.0.get(&old.node_id).map(|since| since.after(timeout));
+    let has_taken_over = is_serving(&new) && !is_on_lost_node(state, &new);
+    if has_taken_over || deadline.is_some_and(|at| at <= scene.now()) {
+        confirm(scene, slot, &new, reason);
+        return None;
+    }
+    deadline
+}
+
+fn successor(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Task) -> Task {
+    let is_dirty = scene.is_dirty(service, old);
+    let own = (is_dirty && update::is_paused(service)).then(|| task::version_of(service, old));
+    let mut new = task::new(
+        own.as_ref().unwrap_or(service),
+        old.slot,
+        NodeId::default(),
+        scene.wall(),
+        scene.ids,
+    );
+    new.by_update = is_dirty && own.is_none();
+    (new.restarts, new.restarts_since) = (old.restarts, old.restarts_since);
+    if slot.newest().is_some_and(|last| ended_by_itself(last)) {
+        new.start_after = Some(scene.now().after(restart::DELAY));
+    }
+    new
+}
+
+/// How many evicted tasks may stop now: all if a replica serves elsewhere, and otherwise as many as in an update.
+pub(super) fn free_lanes(state: &State, service: &Service) -> usize {
+    let tasks = || {
+        state
+            .tasks_of_service(&service.id)
+            .filter(|task| is_wanted(task) && !is_on_lost_node(state, task))
+    };
+    if tasks().any(|task| is_serving(task) && enforcer::must_leave(state, service, task).is_none()) {
+        return usize::MAX;
+    }
+    let starting = tasks().filter(|task| {
+        is_assigned(task)
+            && !is_over(task)
+            && task.status.state != TaskState::Running
+            && super::outgoing(state, task).is_none()
+    });
+    update::UpdatePolicy::of(service)
+        .lanes
+        .saturating_sub(starting.count())
+}

@@ -1,0 +1,131 @@
+//! Replaces a serving task without stopping it for a successor that cannot start.
+//!
+//! ```text
+//! request ─▶ place ─▶ prepare ─▶ switch: the old task stops, then the new one starts
+//!    the old task serves      └▶ or the new one starts beside it ─▶ confirm: the old task stops
+//! ```
+//!
+//! Updates and evictions [`request`] a successor. It is *staged*: its desired state is `Ready`, so its node fetches the image, checks the
+//! mounts and creates the container, and does not start it. No phase is stored. The replica's two tasks show it, also to a new leader.
+
+mod eviction;
+pub(crate) mod order;
+mod pair;
+mod stop;
+
+pub(crate) use eviction::{Drains, awaits_successor, evict};
+pub(crate) use pair::{is_serving, is_staged, outgoing, predecessor, starts_first};
+pub(crate) use stop::shut_down;
+
+use crate::draft::Draft;
+use crate::orchestrator::{Scene, Slot, update};
+use crate::scheduler::fit;
+use crate::step::earliest;
+use crate::task::{ended_by_itself, is_wanted};
+use crate::{allocator, enforcer};
+use pair::{can_stage, is_prepared};
+use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
+use shoal_raft_store::State;
+
+/// Creates `new` as the replica's next task. Only one serving task stays until then: the others lose nothing by stopping now.
+pub(crate) fn request(scene: &mut Scene<'_, '_>, slot: &Slot, mut new: Task, reason: StopReason) {
+    let state = scene.draft.state();
+    let kept = slot.wanted().find(|old| is_serving(old));
+    let kept = kept.filter(|old| starts_first(state, old) || can_stage(state, old, &new));
+    for old in slot
+        .wanted()
+        .filter(|old| kept.is_none_or(|kept| kept.id != old.id))
+    {
+        shut_down(scene.draft, old, TaskState::Shutdown, reason);
+    }
+    order::hold_back(scene.draft.state(), &mut new);
+    scene.draft.create_task(new);
+}
+
+/// Stops the replica's other tasks, now that `new` has taken over or is about to.
+pub(crate) fn confirm(scene: &mut Scene<'_, '_>, slot: &Slot, new: &Task, reason: StopReason) {
+    for old in slot.wanted().filter(|task| task.id != new.id) {
+        shut_down(scene.draft, old, TaskState::Shutdown, reason);
+    }
+}
+
+/// Switches to the staged tasks whose time has come, and withdraws those that are no longer needed. Returns when to look again.
+pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
+    let state = scene.draft.state();
+    let tasks = state.tasks_of_service(&service.id).filter(|new| is_wanted(new));
+    let pairs = tasks.filter_map(|new| Some((predecessor(state, new)?.clone(), new.clone())));
+    let mut pairs: Vec<_> = pairs.collect();
+    pairs.sort_by_key(|(old, _)| old.slot);
+    let (mut wake_at, mut lanes) = (None, None);
+    for (old, new) in pairs {
+        if scene.draft.is_full() {
+            break;
+        }
+        let Some(reason) = purpose(scene, service, &old, &new) else {
+            withdraw(scene, &new);
+            continue;
+        };
+        let state = scene.draft.state();
+        if let Some(at) = new.start_after.filter(|at| *at > scene.now()) {
+            wake_at = earliest(wake_at, Some(at));
+        } else if is_due(state, &old, &new) {
+            // An update has limited its requests.
+            if reason != StopReason::Updated {
+                let free = lanes.get_or_insert_with(|| eviction::free_lanes(state, service));
+                let Some(left) = free.checked_sub(1) else { continue };
+                *free = left;
+            }
+            shut_down(scene.draft, &old, TaskState::Shutdown, reason);
+        }
+    }
+    wake_at
+}
+
+/// The reason for which `new` is still to replace `old`.
+fn purpose(scene: &Scene<'_, '_>, service: &Service, old: &Task, new: &Task) -> Option<StopReason> {
+    let leaves = enforcer::must_leave(scene.draft.state(), service, old);
+    match (scene.is_dirty(service, old), update::is_paused(service)) {
+        (true, true) => leaves.filter(|_| new.spec_version == old.spec_version),
+        _ if scene.is_dirty(service, new) => None,
+        (true, false) => leaves.or(Some(StopReason::Updated)),
+        (false, _) => leaves,
+    }
+}
+
+/// A successor that was rejected stays in the history with its error. Any other leaves no trace.
+fn withdraw(scene: &mut Scene<'_, '_>, new: &Task) {
+    let desired = match ended_by_itself(new) {
+        true => TaskState::Shutdown,
+        false => TaskState::Remove,
+    };
+    shut_down(scene.draft, new, desired, StopReason::Updated);
+}
+
+/// Whether `old` has to stop now for `new`.
+fn is_due(state: &State, old: &Task, new: &Task) -> bool {
+    match new.status.state {
+        _ if !is_serving(old) => is_prepared(state, new),
+        TaskState::New => !starts_first(state, old) && allocator::needs_addresses_of(state, new, old),
+        TaskState::Pending => fit::swaps_places(state, old, new),
+        _ => is_prepared(state, new) && is_staged(state, new),
+    }
+}
+
+/// Whether `new` is staged, and has no node or was rejected before.
+pub(crate) fn is_stuck(state: &State, new: &Task) -> bool {
+    is_wanted(new)
+        && predecessor(state, new).is_some()
+        && match new.status.state {
+            TaskState::Pending => fit::nowhere(state, new),
+            _ => new.restarts > 0 && !new.by_update && !is_prepared(state, new),
+        }
+}
+
+/// `new` fits only in the place of `old`. Returns false, and stops `old`, if an older release could start it there too early.
+pub(crate) fn may_prepare_in_place(draft: &mut Draft<'_>, old: &Task, new: &Task) -> bool {
+    let may = new.desired == TaskState::Ready && can_stage(draft.state(), old, new);
+    if !may {
+        shut_down(draft, old, TaskState::Shutdown, StopReason::Updated);
+    }
+    may
+}

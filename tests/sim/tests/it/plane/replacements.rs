@@ -1,0 +1,207 @@
+//! Nothing stops until its successor is prepared.
+
+use super::fetch_ahead::{beside_an_empty_node, deploy, message, play, running, set_download, stays_up};
+use super::{unreliable, watch};
+use shoal_raft_objects::{FeatureLevel, TaskId};
+use shoal_tests_sim::plane::world::World;
+
+const SERVICES: [&str; 7] = [
+    "replicas=1",
+    "replicas=1 order=start-first",
+    "replicas=1 port=80",
+    "replicas=1 cpus=3",
+    "replicas=1 volume=data affinity=strict",
+    "replicas=1 shoal.node-loss=at-most-once",
+    "replicas=3 parallelism=0",
+];
+
+const IMPOSSIBLE: [&str; 6] = [
+    "update web constraint=node.id==typo",
+    "update web cpus=99",
+    "update web image=broken",
+    "pause n1; update web env=A=1",
+    "update web image=missing action=continue",
+    "update web image=broken action=continue restart=none",
+];
+
+fn containers(world: &World) -> Vec<TaskId> {
+    world
+        .hosts
+        .values()
+        .flat_map(|host| host.agent.running())
+        .cloned()
+        .collect()
+}
+
+fn spread(world: &World) -> Vec<usize> {
+    world
+        .hosts
+        .values()
+        .map(|host| host.agent.running().count())
+        .collect()
+}
+
+#[test]
+fn an_impossible_update_fails_and_stops_nothing() {
+    for (seed, options) in (0..).zip(SERVICES) {
+        for change in IMPOSSIBLE {
+            let case = format!("{options}; {change}");
+            let mut world = deploy(unreliable(seed, 1), &format!("deadline=20s {options}"));
+            let old = containers(&world);
+            play(&mut world, &format!("{change}; run 40s"));
+            assert!(
+                message(&world).starts_with("update paused"),
+                "{case}: {}",
+                message(&world)
+            );
+            play(&mut world, "rollback web; run 10s");
+            assert_eq!(containers(&world), old, "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_crash_during_an_impossible_update_restarts_the_working_version() {
+    for options in SERVICES.into_iter().chain(["replicas=3"]) {
+        for change in IMPOSSIBLE.iter().filter(|change| !change.starts_with("pause")) {
+            let mut world = deploy(World::new(1, 1), options);
+            let replicas = running(&world);
+            play(&mut world, &format!("{change}; run 8s; crash web; run 7s"));
+            assert_eq!(running(&world), replicas, "{options}; {change}");
+        }
+    }
+}
+
+#[test]
+fn a_constraint_against_the_data_is_rolled_back() {
+    let mut world = beside_an_empty_node(
+        World::new(1, 1),
+        "volume=data affinity=strict deadline=5s action=rollback",
+    );
+    let old = containers(&world);
+    play(&mut world, "update web constraint=node.id==n2; run 10s");
+    assert!(
+        message(&world).starts_with("rollback completed"),
+        "{}",
+        message(&world)
+    );
+    assert_eq!(containers(&world), old);
+}
+
+#[test]
+fn a_successor_is_prepared_in_the_place_of_its_predecessor() {
+    for options in [
+        "port=80",
+        "cpus=3",
+        "max=1",
+        "gpus=1",
+        "volume=data affinity=strict",
+        "mode=global port=80",
+    ] {
+        for order in ["stop-first", "start-first"] {
+            let mut world = unreliable(1, 1);
+            play(&mut world, "resource n1 gpu=1");
+            let mut world = deploy(world, &format!("image=slow order={order} {options}"));
+            play(&mut world, "update web env=A=1");
+            stays_up(&mut world, 15, options);
+            assert_eq!(message(&world), "update completed", "{options}");
+        }
+    }
+}
+
+#[test]
+fn two_services_exchange_their_ports() {
+    let mut world = deploy(World::new(1, 1), "port=80");
+    play(
+        &mut world,
+        "create api port=81; run 1s; update web port=81; run 1s; update api port=80; run 5s",
+    );
+    assert_eq!(
+        (message(&world).as_str(), spread(&world)),
+        ("update completed", vec![2])
+    );
+}
+
+#[test]
+fn a_forced_update_spreads_the_replicas() {
+    for lanes in 0..4 {
+        let mut world = deploy(World::new(1, 1), &format!("replicas=6 parallelism={lanes}"));
+        play(&mut world, "join n2; join n3; update web force=1; run 10s");
+        assert_eq!(spread(&world), [2, 2, 2], "parallelism {lanes}");
+    }
+}
+
+#[test]
+fn a_drain_waits_for_the_download_and_keeps_one_replica_serving() {
+    for (options, least) in [("replicas=3", 1), ("replicas=3 order=start-first", 3)] {
+        let mut world = beside_an_empty_node(unreliable(1, 1), &format!("image=large {options}"));
+        play(&mut world, "drain n1");
+        watch(&mut world, 9, |world| assert_eq!(spread(world), [3, 0]));
+        watch(&mut world, 3, |world| {
+            assert!(running(world) >= least, "{options}")
+        });
+        assert_eq!((spread(&world), message(&world)), (vec![0, 3], String::new()));
+    }
+}
+
+#[test]
+fn a_drain_without_a_successor_ends_at_its_deadline() {
+    let mut world = deploy(World::new(1, 1), "image=large");
+    let old = containers(&world);
+    play(
+        &mut world,
+        "drain n1; run 9s; activate n1; run 20s; drain n1; run 9s",
+    );
+    assert_eq!(containers(&world), old);
+    play(&mut world, "run 2s");
+    assert_eq!(running(&world), 0);
+
+    play(&mut world, "activate n1; run 1s; join n2");
+    let arrival = world.now.after(std::time::Duration::from_secs(600));
+    set_download(&mut world, "n2", arrival);
+    play(&mut world, "drain n1; run 299s");
+    assert_eq!(running(&world), 1);
+    play(&mut world, "run 2s");
+    assert_eq!(running(&world), 0);
+}
+
+#[test]
+fn a_drain_during_an_impossible_update_moves_the_working_version() {
+    for change in [
+        "constraint=node.id==typo",
+        "cpus=99",
+        "image=broken action=continue",
+    ] {
+        let mut world = beside_an_empty_node(World::new(1, 1), "replicas=2");
+        play(&mut world, &format!("update web {change}; run 2s; drain n1"));
+        stays_up(&mut world, 20, change);
+        assert_eq!(spread(&world), [0, 2], "{change}");
+    }
+}
+
+#[test]
+fn a_task_outlasts_its_label_until_another_node_has_it() {
+    let mut world = World::new(1, 2);
+    play(&mut world, "label n1 tier=web");
+    let mut world = deploy(world, "constraint=node.labels.tier==web");
+    play(&mut world, "label n1 tier=typo; run 1000s");
+    assert_eq!(spread(&world), [1, 0]);
+    play(&mut world, "label n2 tier=web; run 1s");
+    assert_eq!(spread(&world), [0, 1]);
+}
+
+/// It would start a task with the same image beside its predecessor.
+#[test]
+fn an_older_manager_finds_no_task_that_it_would_start_too_early() {
+    for options in ["volume=data affinity=strict", "port=80 order=start-first"] {
+        let mut world = deploy(World::new(1, 1), &format!("image=slow {options}"));
+        world.redescribe("n1", |node| {
+            node.manager = Some(Default::default());
+            node.description.set_feature_level(FeatureLevel::V7);
+        });
+        play(&mut world, "update web env=A=1; run 1s");
+        assert_eq!(running(&world), 0, "{options}");
+        play(&mut world, "run 15s");
+        assert_eq!(message(&world), "update completed", "{options}");
+    }
+}
