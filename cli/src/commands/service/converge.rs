@@ -14,6 +14,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+const PENDING_HINT_DELAY: Duration = Duration::from_secs(3);
 const PORT_HINT_DELAY: Duration = Duration::from_secs(15);
 
 #[derive(Debug, PartialEq, Eq)]
@@ -35,6 +36,7 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
     let tasks = query("/tasks", &[("filters", &filters)]);
     let mut failed_before = false;
     let mut held = String::new();
+    let mut pending_at = (!quiet).then(|| Instant::now() + PENDING_HINT_DELAY);
     let mut hint_at = (!quiet).then(|| Instant::now() + PORT_HINT_DELAY);
     let clear = if terminal { "\r\x1b[2K" } else { "" };
     loop {
@@ -72,6 +74,16 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
         {
             println!(
                 "{clear}waiting for a task to be ready on its HTTP port ({HTTP_PORT}): see `shoal service explain {id}`"
+            );
+        }
+        let mut statuses = tasks.iter().map(|task| &task["Status"]);
+        if let Some(status) =
+            statuses.find(|status| status["State"] == "pending" && !status["Err"].text().is_empty())
+            && pending_at.take_if(|at| *at <= Instant::now()).is_some()
+        {
+            println!(
+                "{clear}waiting: {}; see `shoal service explain {id}`",
+                status["Err"].text()
             );
         }
         let (done, wanted) = count(service, &tasks);
