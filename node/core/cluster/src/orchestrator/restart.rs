@@ -7,6 +7,7 @@ use crate::replacement::{self, order, shut_down};
 use crate::step::earliest;
 use crate::task::{self, is_on_lost_node, is_over};
 use crate::{constraint, enforcer};
+use shoal_node_core_host::task::local_restart::DELAY;
 use shoal_node_core_host::task::shared_network;
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::service::{RestartCondition, UpdateState};
@@ -14,9 +15,7 @@ use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Docker's default between the end of a task and the start of the next.
-pub(crate) const DELAY: Duration = Duration::from_secs(5);
-/// Replaces that delay after a fault of the node. Such attempts are unlimited, so they must not follow at once.
+/// Replaces the restart delay after a fault of the node. Such attempts are unlimited, so they must not follow at once.
 const NODE_FAULT_DELAY: Duration = Duration::from_secs(1);
 /// The end of a task of a removed service wakes no other service, so its successor polls for it.
 const RIVAL_POLL: Duration = Duration::from_secs(1);

@@ -3,8 +3,9 @@
 use super::pair::{can_stage, is_serving};
 use super::{confirm, request};
 use crate::enforcer;
-use crate::orchestrator::{Scene, Slot, restart, update};
+use crate::orchestrator::{Scene, Slot, update};
 use crate::task::{self, ended_by_itself, is_assigned, is_on_lost_node, is_over, is_wanted};
+use shoal_node_core_host::task::local_restart;
 use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
@@ -90,7 +91,7 @@ fn successor(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Ta
     new.by_update = is_dirty && own.is_none();
     (new.restarts, new.restarts_since) = (old.restarts, old.restarts_since);
     if slot.newest().is_some_and(|last| ended_by_itself(last)) {
-        new.start_after = Some(scene.now().after(restart::DELAY));
+        new.start_after = Some(scene.now().after(local_restart::DELAY));
     }
     new
 }
