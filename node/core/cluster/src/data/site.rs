@@ -27,7 +27,11 @@ pub(crate) struct Member {
 
 impl Member {
     pub fn of(state: &State, service: &Arc<Service>, slot: u64, node: &Node) -> Self {
-        let next = next_task(state, service, slot);
+        Self::with_next(state, service, next_task(state, service, slot), node)
+    }
+
+    pub fn with_next(state: &State, service: &Arc<Service>, next: Task, node: &Node) -> Self {
+        let slot = next.slot;
         let wanted = wanted_task(state, &service.id, slot).cloned();
         let placed = wanted.as_deref().and_then(|task| {
             pinned_node(state, task).or(Some(&task.node_id).filter(|node| !node.is_empty()))

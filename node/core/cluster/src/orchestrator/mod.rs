@@ -127,6 +127,9 @@ fn orchestrate(
         false => rebalance::advance(scene, service, &mut memory.balanced)?,
     };
     if service.stopped {
+        if update::stops_for_restore(scene, service) {
+            return ControlFlow::Break(());
+        }
         stopping::end_tasks(scene, service);
         return ControlFlow::Continue(wake_at);
     }

@@ -77,8 +77,12 @@ pub(crate) fn check_settled(state: &State, name: &str) -> Result<(), String> {
 fn members(state: &State, record: &Standby) -> Vec<Member> {
     let owner = crate::data::node_or_removed(state, &record.owner);
     let all = record.members.iter();
-    all.filter_map(|(name, slot)| Some(Member::of(state, state.service_named(name)?, *slot, &owner)))
-        .collect()
+    all.filter_map(|(name, slot)| {
+        let service = state.service_named(name)?;
+        let next = tasks::after_promotion(state, service, *slot);
+        Some(Member::with_next(state, service, next, &owner))
+    })
+    .collect()
 }
 
 /// Whether the move is in progress, and takes one of the record's volumes from or to its owner.

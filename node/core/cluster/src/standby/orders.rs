@@ -1,7 +1,6 @@
 //! Each node's orders, derived from the records.
 
 use super::{moves_of, newest_versions, owner_has_data, replaced, tasks};
-use crate::data::next_task;
 use crate::keys::for_fetching;
 use crate::moves;
 use crate::volumes::records;
@@ -122,7 +121,7 @@ pub(crate) fn templates(state: &State, record: &Standby, node: &NodeId) -> Vec<T
             .filter(|service| !service.is_image_pending())?;
         Some(Task {
             node_id: node.clone(),
-            ..next_task(state, service, *slot)
+            ..tasks::after_promotion(state, service, *slot)
         })
     });
     tasks.collect()

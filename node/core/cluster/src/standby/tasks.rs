@@ -1,14 +1,22 @@
 //! The effects of the records on tasks: their leases, their end after a promotion, and the start of their successors.
 
 use super::{is_lost, newest_versions, node_name, orders, owned_by, owner_has_data, owner_reports};
+use crate::data::next_task;
+use crate::orchestrator::update;
 use crate::task::occupies;
 use crate::volumes;
 use shoal_api_types::swarm::StandbyProblemKind::SourceBehind;
 use shoal_raft_objects::standby::{FenceCause, Phase, Versions};
-use shoal_raft_objects::{NodeId, Standby, Task};
+use shoal_raft_objects::{NodeId, Service, Standby, Task};
 use shoal_raft_store::State;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The task that a replica would get on the standby, without an id.
+pub(super) fn after_promotion(state: &State, service: &Service, slot: u64) -> Task {
+    let kept = update::kept_version(state, service, slot);
+    next_task(state, kept.as_ref().unwrap_or(service), slot)
+}
 
 /// A job takes part with all its slots.
 pub(super) fn is_member(record: &Standby, task: &Task) -> bool {

@@ -3,6 +3,7 @@
 use super::placement::is_ruled_out;
 use super::records::{self, changed};
 use super::{Replica, is_system_path, pins, prototypes};
+use crate::orchestrator::update;
 use crate::task::{is_lost, is_on_lost_node, occupies};
 use shoal_api_types::backup::Subject;
 use shoal_api_types::event::STACK;
@@ -29,11 +30,14 @@ impl<'a> Restore<'a> {
         let task = |name: &String| {
             let service = state.service_named(name)?;
             let mut task = prototypes(state, &service.spec).into_iter().next()?;
-            if let Some(lost) = pins::lost_node(state, service).filter(|_| has_folder(volumes)) {
-                pins::replace(Arc::make_mut(&mut task.spec), &lost, None);
-            }
             if *name == subject.owner {
                 task.slot = subject.slot;
+            }
+            if let Some(own) = update::version_after_restore(state, service, task.slot) {
+                task.spec = own.spec.task_template.into();
+            }
+            if let Some(lost) = pins::lost_node(state, service).filter(|_| has_folder(volumes)) {
+                pins::replace(Arc::make_mut(&mut task.spec), &lost, None);
             }
             Some(task)
         };

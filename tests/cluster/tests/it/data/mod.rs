@@ -3,6 +3,7 @@
 mod bad_disks;
 mod disks;
 mod dumps;
+mod failed_updates;
 mod gaps;
 mod history;
 mod hosts;

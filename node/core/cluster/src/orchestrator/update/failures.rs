@@ -3,7 +3,7 @@
 use super::policy::UpdatePolicy;
 use super::status::{self, Cause};
 use crate::orchestrator::Scene;
-use crate::task::{is_on_lost_node, is_over, is_wanted, waits_for};
+use crate::task::{is_on_lost_node, is_over, is_wanted};
 use crate::{enforcer, node_loss, replacement};
 use shoal_raft_objects::{Service, StopReason, Task, TaskState};
 use std::time::Duration;
@@ -50,7 +50,9 @@ fn stuck_successor(scene: &Scene<'_, '_>, service: &Service) -> Option<Cause> {
     let tasks = || state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
     let needs_task = |old: &Task| {
         let is_drained = || enforcer::must_leave(state, service, old) == Some(StopReason::NodeDrained);
-        let is_lost = || is_on_lost_node(state, old) && node_loss::delay(state, old).is_none();
+        // An automatic failover ends the delay, and must know the version beforehand.
+        let is_lost =
+            || is_on_lost_node(state, old) && (old.lease_freezes || node_loss::delay(state, old).is_none());
         old.desired == TaskState::Running
             && (is_over(old) || is_lost() || is_drained())
             && scene.is_dirty(service, old)
@@ -65,11 +67,7 @@ fn stuck_successor(scene: &Scene<'_, '_>, service: &Service) -> Option<Cause> {
     delayed.peek()?;
     tasks().find(|old| needs_task(old))?;
     let new = delayed.find(|new| !scene.is_dirty(service, new) && replacement::is_stuck(state, new))?;
-    let why = waits_for(state, new);
-    Some(Cause::Deadline(format!(
-        "task {} was not ready when a replica needed it: {why}",
-        new.id
-    )))
+    Some(super::fallback::not_ready(state, new))
 }
 
 fn ended_early(scene: &mut Scene<'_, '_>, service: &Service, monitor: Duration) -> Vec<Task> {

@@ -7,6 +7,7 @@
 mod closed_port;
 mod deadline;
 mod failures;
+mod fallback;
 mod fetches;
 mod policy;
 mod postponed;
@@ -14,6 +15,7 @@ mod status;
 
 pub(crate) use deadline::progress_deadline;
 pub(crate) use failures::stops_on_failures;
+pub(crate) use fallback::{kept_version, stops_for_restore, version_after_restore};
 pub(crate) use fetches::awaited_fetch;
 pub(crate) use policy::UpdatePolicy;
 pub(crate) use postponed::postponement;
