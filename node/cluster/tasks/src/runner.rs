@@ -364,6 +364,7 @@ impl Executor for TaskRunner {
         secrets_and_configs: &SecretsAndConfigs,
     ) -> Result<Started, TaskError> {
         run_options::admit(task, &self.allowed).map_err(fatal)?;
+        volumes::check_used(self, task, &self.inspect(task).await?).await?;
         let _held = volumes::hold_current(self, task).await?;
         let _supplied = self.files.supply(&task.name(), files(task, secrets_and_configs)?);
         match self.engine.start_task_again(&task.name()).await {

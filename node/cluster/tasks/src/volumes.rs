@@ -5,7 +5,7 @@ use crate::runner::fatal;
 use async_trait::async_trait;
 use shoal_api_types::container::{ContainerInspect, CreateRequest};
 use shoal_api_types::event::STACK;
-use shoal_api_types::labels::ServiceOptions;
+use shoal_api_types::labels::{Affinity, ServiceOptions};
 use shoal_api_types::mount::MountType;
 use shoal_node_agent::{Peers, TaskError};
 use shoal_node_core_host::data;
@@ -160,6 +160,34 @@ pub async fn hold_current(runner: &TaskRunner, task: &Task) -> Result<Vec<Volume
     check_versions(runner, task).await?;
     check_backup_counts(runner, task).await?;
     Ok(holds)
+}
+
+/// Refuses a restart without the data that the container had. The task itself lists only what existed before its first start.
+pub async fn check_used(
+    runner: &TaskRunner,
+    task: &Task,
+    container: &ContainerInspect,
+) -> Result<(), TaskError> {
+    let options = ServiceOptions::of(&task.service.labels);
+    if task.slot == 0 || !data::is_guarded(&task.service.labels) || options.affinity == Affinity::None {
+        return Ok(());
+    }
+    let writable = task.spec.mounts().filter(|mount| !mount.read_only);
+    let folders = writable.filter_map(|mount| data::data_folder(mount, &options));
+    let volumes = container.mounts.iter().filter(|mount| mount.driver == "local");
+    let names = folders.chain(volumes.map(|mount| mount.name.as_str()));
+    let names: Vec<String> = names.map(str::to_owned).collect();
+    let held = runner.inventory.volumes.hold_existing(&names).await;
+    let (_, Some(name)) = held.map_err(temporary)? else {
+        return Ok(());
+    };
+    let (kind, restart) = match name.starts_with('/') {
+        true => ("host path", ""),
+        false => ("volume", " and restart the daemon"),
+    };
+    Err(TaskError::NodeFault(format!(
+        "{kind} {name} is missing on this node, which had its data: mount its disk{restart}"
+    )))
 }
 
 /// The managers expect no data in these mounts: they are new, or a user has released them.

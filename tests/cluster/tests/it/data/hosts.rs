@@ -3,13 +3,13 @@
 use super::gaps::unshare_mounts;
 use super::mishaps::script;
 use super::owners::add_default_target;
-use super::{DEPLOY, Project, empty_host, shoal};
-use crate::across_nodes::{ok, sh};
+use super::{DEPLOY, LIMIT, Project, empty_host, shoal};
+use crate::across_nodes::{ok, sh, words};
 use crate::conditions::Mounted;
 use crate::released::commands::await_exec;
 use crate::scheduled_backups::single_host;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, Tool, World};
+use shoal_tests_harness::{Host, Tool, World, eventually};
 
 #[test]
 #[ignore = "slow: tests/run long data"]
@@ -209,4 +209,46 @@ fn a_recovered_host_stays_append_only_and_names_other_targets() {
         &["target nas is not recovered"],
     );
     shoal(new, "backup target ls --format {{.AppendOnly}}", 0, &["true"]);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn without_managers_no_replica_starts_on_an_unmounted_disk() {
+    unshare_mounts();
+    let mut c = Cluster::form(1, 1);
+    script(
+        &c.hosts[1],
+        "mkdir point; truncate -s 16M image; mkfs.ext4 -q image",
+    );
+    let mount = "mount -o loop image point";
+    script(&c.hosts[1], mount);
+    let point = Mounted(c.hosts[1].dir().join("point"));
+    let options = format!(
+        "--constraint node.role==worker -l shoal.volumes.affinity=strict --mount type=bind,src={},dst=/d \
+         --mount src=empty,dst=/empty --mount dst=/anonymous \
+         --mount src=cache,dst=/cache,volume-opt=type=tmpfs,volume-opt=device=tmpfs",
+        point.0.display()
+    );
+    c.sleepers(0, "db", 1, &words(&options));
+    let _cache = Mounted(c.hosts[1].data_root().join("volumes/cache/_data"));
+    sh(&c.hosts[0], "exec db.1", "echo rows >/d/f");
+    c.hosts[0].crash();
+    let host = &mut c.hosts[1];
+    host.shut_down();
+    script(host, "umount point");
+    host.start();
+    let start = |status, phrases: &[&str]| {
+        eventually("the replica waits", LIMIT, || {
+            host.api("GET", "/info", None)
+                .text()
+                .contains("start-replicas db")
+                .then_some(())
+        });
+        shoal(host, "swarm start-replicas -f db", status, phrases);
+    };
+    start(1, &["is missing on this node", "mount its disk"]);
+    script(host, mount);
+    start(0, &[]);
+    await_exec(host, &ok(host, "ps -q"), "cat /d/f", "rows");
+    host.shut_down();
 }
