@@ -1,11 +1,13 @@
 //! What becomes of a cluster's objects when one manager starts over with them.
 
-use crate::orchestrator::{restart, slots};
+use crate::orchestrator::{depends, restart, slots, update};
+use crate::replacement::is_serving;
 use crate::task::{self, is_over, was_stopped};
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::node::ManagerStatus;
 use shoal_raft_objects::{
-    Cluster, IdSource, Kind, Node, NodeId, NodeState, Proposal, Role, Service, Task, TaskState, Write,
+    Cluster, IdSource, Kind, Node, NodeId, NodeState, Proposal, Role, Service, StopReason, Task, TaskState,
+    TaskStatus, Write,
 };
 use shoal_raft_store::{Outcome, State};
 use std::time::Duration;
@@ -71,6 +73,12 @@ pub fn left_behind(state: &State) -> Vec<Write> {
         .map(|task| delete(Kind::Task, task.id.as_str()))
         .chain(
             state
+                .tasks()
+                .iter()
+                .filter_map(|task| keep_as_stopped(state, task)),
+        )
+        .chain(
+            state
                 .standbys()
                 .iter()
                 .map(|record| delete(Kind::Standby, record.id.as_str())),
@@ -87,6 +95,34 @@ pub fn left_behind(state: &State) -> Vec<Write> {
                 .map(|cluster| delete(Kind::Cluster, cluster.id.as_str())),
         )
         .collect()
+}
+
+/// Only its task shows which version a replica ran despite a paused update, of its own service or of a dependency. As a stopped
+/// task it makes that version start again.
+fn keep_as_stopped(state: &State, task: &Task) -> Option<Write> {
+    let service = state.service(&task.service_id)?;
+    let is_needed = is_serving(task)
+        && task.slot != 0
+        && task.job_iteration.is_none()
+        && (update::kept_version(state, service, task.slot).is_some()
+            || depends::is_any_paused(state, service));
+    is_needed.then(|| {
+        let stopped = Task {
+            // Its former node must not count as the place of its data.
+            node_id: NodeId::default(),
+            networks: Vec::new(),
+            desired: TaskState::Shutdown,
+            stop_reason: Some(StopReason::ServiceStopped),
+            status: TaskStatus {
+                state: TaskState::Shutdown,
+                timestamp: task.status.timestamp,
+                ..TaskStatus::default()
+            },
+            ..task.clone()
+        };
+        // An update cannot take a task off its node.
+        Write::Create(stopped.into())
+    })
 }
 
 /// The tasks in which a one-off job, or a service that is not restarted, has done its work.

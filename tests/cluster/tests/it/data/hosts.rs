@@ -169,6 +169,22 @@ fn an_earlier_rollback_holds_no_service_after_a_recovery() {
 
 #[test]
 #[ignore = "slow: tests/run long data"]
+fn a_recovery_during_a_paused_update_starts_the_working_version() {
+    for restore in ["backup restore --all", "data restore blog"] {
+        let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
+        let host = &c.hosts[0];
+        Project::new(host, "blog", BLOG).expect(DEPLOY, 0, &[]);
+        let update = "service update --mount-add type=bind,src=/dev/missing,dst=/m,readonly blog_db";
+        shoal(host, update, 1, &["paused"]);
+        let new = &replace_host(&mut c);
+        shoal(new, restore, 0, &[]);
+        await_exec(new, "blog_db.1", "cat /d/f", "rows");
+        await_exec(new, "blog_web.1", "echo up", "up");
+    }
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
 fn a_restore_fails_if_the_service_rejects_the_data() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];

@@ -145,6 +145,13 @@ pub fn is_previous_held(state: &State, service: &Service) -> bool {
         && is_unreleased(state, &previous)
 }
 
+/// Whether the update of a direct dependency is paused.
+pub(crate) fn is_any_paused(state: &State, service: &Service) -> bool {
+    edges(state, &service.spec)
+        .iter()
+        .any(|edge| edge.service.is_some_and(update::is_paused))
+}
+
 pub fn statuses(state: &State, service: &Service) -> Vec<DependencyStatus> {
     condition::statuses(state, service, &mut BTreeSet::new())
 }
