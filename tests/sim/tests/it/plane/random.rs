@@ -158,6 +158,14 @@ fn calm(world: &mut World) {
     world.run(Duration::from_secs(240));
     // A replica with a conflict keeps its lane, and the others need their turn.
     update_conflicting(world, "parallelism=0");
+    // The pause withdraws the successors of serving tasks. They are needed to tell whether its conflict is real.
+    for name in ["a", "b", "c"] {
+        let status = world.service(name).and_then(|service| service.update_status);
+        if status.is_some_and(|status| status.message.contains("writes to volume")) {
+            update(world, name, "parallelism=0 deadline=0");
+            world.run(Duration::from_secs(240));
+        }
+    }
 }
 
 /// Updates the services that have a real conflict over a volume. False if there are none.
@@ -250,9 +258,10 @@ fn converged(world: &World, seed: u64) {
             service.spec.name
         );
         let update = service.update_status.as_ref();
+        // Only `calm` removes the deadline, after a pause for a conflict.
+        let had_paused = service.spec.labels["shoal.update.progress-deadline"] == "0";
         assert!(
-            update.is_none_or(|update| update.completed_at.is_some()
-                || (!waiting.is_empty() && update.message.contains("writes to volume"))),
+            update.is_none_or(|update| update.completed_at.is_some() || (!waiting.is_empty() && had_paused)),
             "seed {seed}: {update:?}"
         );
         total += wanted + kept.len();
