@@ -2,6 +2,7 @@
 //! stands what must be true once it is quiet again.
 
 use super::conflicts::{is_strict, waiting_slots};
+use shoal_api_types::swarm::ServiceCommand;
 use shoal_node_core_cluster::secret_versions::is_earlier;
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::{Availability, NodeState, ServiceSpec, TaskState};
@@ -149,20 +150,32 @@ fn calm(world: &mut World) {
                 config.failure_action = "pause".into();
             }
         });
-        update(
-            world,
-            name,
-            "image=web cpus=0 deadline=2m constraint=node.id!=typo",
+        // A change of the constraints alone would rightly leave tasks with their earlier spec.
+        let options = format!(
+            "image=web cpus=0 deadline=2m constraint=node.id!=typo force={}",
+            world.entries
         );
+        update(world, name, &options);
     }
     world.run(Duration::from_secs(240));
     // A replica with a conflict keeps its lane, and the others need their turn.
     update_conflicting(world, "parallelism=0");
     // The pause withdraws the successors of serving tasks. They are needed to tell whether its conflict is real.
     for name in ["a", "b", "c"] {
-        let status = world.service(name).and_then(|service| service.update_status);
-        if status.is_some_and(|status| status.message.contains("writes to volume")) {
+        // A crash of the old version pauses it again, so the second attempt stops that version.
+        for stops in [false, true] {
+            let status = world.service(name).and_then(|service| service.update_status);
+            if !status.is_some_and(|status| status.message.contains("writes to volume")) {
+                break;
+            }
+            if stops {
+                world.command(name, ServiceCommand::Stop).unwrap();
+                world.run(Duration::from_secs(10));
+            }
             update(world, name, "parallelism=0 deadline=0");
+            if stops {
+                world.command(name, ServiceCommand::Start).unwrap();
+            }
             world.run(Duration::from_secs(240));
         }
     }
