@@ -290,6 +290,16 @@ fn each_task_waits_for_its_own_requests() {
     w.deploy(&both(80));
     let tasks = [w.start("slow"), w.start("fast")];
     w.deploy(&both(81));
+    let successors = w.state.tasks().iter().filter(|task| !tasks.contains(&task.id));
+    let prepared = successors.map(|task| Write::Status {
+        task: task.id.clone(),
+        status: TaskStatus {
+            state: TaskState::Ready,
+            ..TaskStatus::default()
+        },
+    });
+    let prepared = prepared.collect();
+    w.write(prepared);
     let drained = |w: &World| tasks.each_ref().map(|id| w.state.task(id).unwrap().drained);
     assert_eq!(drained(&w), [false, false]);
     let report = ProxyReport {

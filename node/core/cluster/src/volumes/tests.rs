@@ -87,7 +87,14 @@ impl World {
 
     fn settle(&mut self) {
         for _ in 0..12 {
-            for proposal in step(&self.state, Time(1), &mut Memory::new(Time(1)), &mut self.ids).proposals {
+            let mut memory = Memory::new(Time(1));
+            // The clock stands still, so each drain counts as a minute old.
+            for node in self.state.nodes().iter() {
+                memory
+                    .drains
+                    .observe(&self.state, &node.id, Time(-60_000_000_000));
+            }
+            for proposal in step(&self.state, Time(1), &mut memory, &mut self.ids).proposals {
                 self.write(proposal.writes);
             }
             for task in self.state.clone().tasks().iter() {

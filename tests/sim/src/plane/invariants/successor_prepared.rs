@@ -4,12 +4,15 @@ use super::{Verdict, changed};
 use shoal_node_core_cluster::{is_desired, is_wanted};
 use shoal_raft_objects::{FeatureLevel, NodeState, StopReason, Task, TaskState};
 use shoal_raft_store::State;
+use std::time::Duration;
 
 pub fn check(before: &State, after: &State) -> Verdict {
     for (old, new) in changed(before, after) {
-        // A report of this very instant may have come between the decision and its entry.
+        // A report that was still being replicated was not in the view of the decision.
         let served = old.is_some_and(|old| {
-            is_wanted(old) && old.status.state == TaskState::Running && old.meta.entered < after.clock()
+            is_wanted(old)
+                && old.status.state == TaskState::Running
+                && after.clock().since(old.meta.entered) > Duration::from_secs(1)
         });
         let is_replaced = match new.stop_reason {
             Some(StopReason::Updated | StopReason::Rebalanced) => true,

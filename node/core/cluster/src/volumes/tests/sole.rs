@@ -38,7 +38,12 @@ fn drained(spec: ServiceSpec) -> World {
 fn it_waits_whatever_rules_its_node_out() {
     let events: [fn(&mut World); 3] = [
         |world| world.set("n1", Availability::Drain),
-        |world| world.change_node(|node| drop(node.spec.labels.insert("old".into(), "yes".into()))),
+        |world| {
+            world.change_node(|node| drop(node.spec.labels.insert("old".into(), "yes".into())));
+            assert!(world.places("s_db").starts_with("n1 "), "it serves meanwhile");
+            world.set("n1", Availability::Drain);
+            world.set("n1", Availability::Active);
+        },
         |world| {
             world.change_node(|node| node.status.state = NodeState::Down);
             world.write(vec![Write::Delete {
