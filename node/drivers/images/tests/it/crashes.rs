@@ -238,10 +238,14 @@ impl Disk {
                 .output()
                 .expect("losetup");
             if loops.stdout.is_empty() {
-                break;
+                return self.mount();
             }
             std::thread::sleep(std::time::Duration::from_millis(25));
         }
+        // Another mount namespace may hold the dead file system, which `mount` would reuse for the same file.
+        let copy = self.image.with_extension("copy");
+        run(Command::new("cp").arg(&self.image).arg(&copy));
+        run(Command::new("mv").arg(&copy).arg(&self.image));
         self.mount();
     }
 }
