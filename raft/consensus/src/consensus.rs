@@ -9,6 +9,7 @@ use crate::node::{Applied, Node};
 use crate::publish::Watcher;
 use crate::timeout;
 use async_trait::async_trait;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
 use shoal_node_metrics::{REQUEST_BUCKETS, Timer};
@@ -68,7 +69,8 @@ impl Consensus {
         LazyLock::force(&LATENCY);
         let options = config.log();
         let me = config.peer();
-        let peers = grpc::Peers::new(dial, config.timing.heartbeat);
+        let (runs, running) = watch::channel(());
+        let peers = grpc::Peers::new(dial, config.timing.heartbeat, running);
         let reverts = peers.reverts.clone();
         let runtime = tokio::runtime::Handle::current();
         // Opening the log and reading a snapshot back block on the disk; and the compiler cannot tell that openraft's
@@ -88,6 +90,11 @@ impl Consensus {
         });
         let (node, closed, health) = starting.await.map_err(|e| StartError::Raft(e.to_string()))??;
         reverts.attach(node.raft.metrics());
+        let mut metrics = node.raft.server_metrics();
+        tokio::spawn(async move {
+            while metrics.changed().await.is_ok() {}
+            drop(runs);
+        });
         Ok(Consensus {
             me,
             service: Some(grpc::Service::new(node.clone())),

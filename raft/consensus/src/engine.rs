@@ -3,6 +3,7 @@
 //! openraft's types are visible here and nowhere else outside this crate and `raft/log`.
 
 pub use crate::machine::{CHUNK_BYTES, Machine};
+pub use crate::messages::{Body, decode, encode};
 pub use crate::node::{Ask, Node, PreVote, PreVoteResponse, RaftOf};
 pub use shoal_raft_log::types::TypeConfig;
 

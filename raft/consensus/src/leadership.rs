@@ -2,11 +2,12 @@
 
 use crate::config::Peer;
 use crate::machine::Machine;
-use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::type_config::AsyncRuntime;
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{Raft, ServerState};
 use shoal_raft_log::types::TypeConfig;
 use shoal_raft_objects::RaftId;
 use std::time::Duration;
@@ -24,7 +25,26 @@ pub struct Leadership {
     pub is_self: bool,
 }
 
-fn seen<RT: AsyncRuntime>(metrics: &RaftServerMetrics<TypeConfig<RT>>) -> (Leadership, bool) {
+type Metrics<RT> = RaftServerMetrics<TypeConfig<RT>>;
+
+/// Waits until the vote, the state or a membership differs from `view`. False if openraft has stopped.
+///
+/// The metrics themselves also change with each message from the leader.
+pub(crate) async fn role_changed<RT: AsyncRuntime>(
+    metrics: &mut WatchReceiverOf<TypeConfig<RT>, Metrics<RT>>,
+    mut view: Metrics<RT>,
+) -> bool {
+    while metrics.changed().await.is_ok() {
+        let now = metrics.borrow_watched();
+        view.last_leader_contact = now.last_leader_contact;
+        if *now != view {
+            return now.state != ServerState::Shutdown;
+        }
+    }
+    false
+}
+
+fn seen<RT: AsyncRuntime>(metrics: &Metrics<RT>) -> (Leadership, bool) {
     let leader = metrics.current_leader.map(|id| {
         let member = metrics
             .membership_config
@@ -58,14 +78,16 @@ pub(crate) async fn follow<RT: AsyncRuntime>(
 ) {
     let mut metrics = raft.server_metrics();
     loop {
-        let (mut now, leads) = seen(&metrics.borrow_and_update());
+        let mut view = metrics.borrow_and_update().clone();
+        let (mut now, leads) = seen(&view);
         if leads && !(out.borrow().is_self && out.borrow().term == now.term) {
             // Announced once the first entry of the own term is applied, and with it all earlier ones. Readers see
             // nobody lead until then, rather than a leader that does not answer.
             now.leader = None;
             replace(&out, now);
             let ready = raft.ensure_linearizable(read_index(CONFIRMATION_TIMEOUT)).await;
-            let (again, still) = seen(&metrics.borrow_and_update());
+            view = metrics.borrow_and_update().clone();
+            let (again, still) = seen(&view);
             now = again;
             now.is_self = still && ready.is_ok();
             if still && !now.is_self {
@@ -78,7 +100,7 @@ pub(crate) async fn follow<RT: AsyncRuntime>(
             now.is_self = leads;
         }
         replace(&out, now);
-        if metrics.changed().await.is_err() {
+        if !role_changed::<RT>(&mut metrics, view).await {
             break;
         }
     }

@@ -21,6 +21,7 @@ mod leadership;
 mod log_size;
 mod machine;
 mod members;
+mod messages;
 mod node;
 mod publish;
 mod reverts;

@@ -90,7 +90,7 @@ pub async fn keep_small<RT: AsyncRuntime>(
     disk: Weak<dyn Snapshots>,
 ) {
     let mut metrics = raft.metrics();
-    // Only to notice the stop: unlike `metrics`, it does not change with each message.
+    // Only to notice the stop: it changes less often than `metrics`.
     let mut running = raft.server_metrics();
     loop {
         tokio::select! {

@@ -7,10 +7,10 @@ use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use openraft::type_config::AsyncRuntime;
 use parking_lot::Mutex;
-use shoal_raft_log::Snapshots;
 use shoal_raft_log::types::{
-    CommittedLeaderId, LogId, Member, Reply, SnapshotMeta, StoredMembership, TypeConfig,
+    CommittedLeaderId, LogId, Membership, Reply, SnapshotMeta, StoredMembership, TypeConfig,
 };
+use shoal_raft_log::{Snapshots, records};
 use shoal_raft_objects::{Proposal, codec};
 use shoal_raft_store::{Outcome, State, snapshot};
 use std::io;
@@ -58,8 +58,11 @@ impl<RT: AsyncRuntime> Machine<RT> {
         let held = match meta {
             None => None,
             Some(meta) => {
-                let meta: SnapshotMeta = codec::decode(&meta).map_err(io::Error::other)?;
-                Some((meta, decoder.finish().map_err(io::Error::other)?))
+                let meta: records::SnapshotMeta = codec::decode(&meta).map_err(io::Error::other)?;
+                Some((
+                    SnapshotMeta::from(meta),
+                    decoder.finish().map_err(io::Error::other)?,
+                ))
             }
         };
         let (last, membership, state) = match &held {
@@ -99,7 +102,7 @@ impl<RT: AsyncRuntime> Machine<RT> {
     pub(crate) fn apply_one(
         &mut self,
         id: LogId,
-        payload: &EntryPayload<shoal_raft_log::types::Payload, u64, Member>,
+        payload: &EntryPayload<shoal_raft_log::types::Payload, Membership>,
     ) -> io::Result<Reply> {
         let mut events: Arc<[_]> = Arc::default();
         let reply = match payload {
@@ -143,7 +146,8 @@ impl Store {
         let store = self.clone();
         let covered = self.size.since();
         RT::spawn_blocking(move || {
-            let encoded = codec::encode(&meta).map_err(io::Error::other)?;
+            let record = records::SnapshotMeta::from(meta.clone());
+            let encoded = codec::encode(&record).map_err(io::Error::other)?;
             // One save after the other, and never an older one over a newer one.
             let _saving = store.saving.lock();
             let last_held = store.held.lock().as_ref().and_then(|(held, _)| held.last_log_id);
@@ -178,7 +182,7 @@ pub struct Builder<RT> {
 impl<RT: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<RT>> for Builder<RT> {
     type SnapshotData = State;
 
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot<CommittedLeaderId, u64, Member, State>> {
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot<CommittedLeaderId, Membership, State>> {
         self.store
             .save::<RT>(self.meta.clone(), self.state.clone())
             .await?;
@@ -240,7 +244,7 @@ impl<RT: AsyncRuntime> RaftStateMachine<TypeConfig<RT>> for Machine<RT> {
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> io::Result<Option<Snapshot<CommittedLeaderId, u64, Member, State>>> {
+    ) -> io::Result<Option<Snapshot<CommittedLeaderId, Membership, State>>> {
         Ok(self
             .store
             .held

@@ -6,14 +6,15 @@
 
 use crate::config::Peer;
 use crate::error::MembershipError;
-use crate::node::Node;
+use crate::node::{Node, RaftOf};
 use crate::reverts::LogRepair;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::membership::{RaftMembership, RaftMembershipEdit};
 use openraft::metrics::RaftMetrics;
-use openraft::raft::Precondition;
+use openraft::raft::{ClientWriteResponse, Precondition};
 use openraft::type_config::AsyncRuntime;
-use openraft::{ChangeMembers, Instant};
+use openraft::{ChangeMembers, EntryPayload, Instant};
 use shoal_raft_log::types::{self, TypeConfig};
 use shoal_raft_objects::RaftId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -248,12 +249,9 @@ async fn change<RT: AsyncRuntime>(
     if metrics.membership_config.get_node(&metrics.id).is_none() || node.has_lost_quorum() {
         return Err(MembershipError::NotLeader { leader: None });
     }
-    let unchanged = Precondition::LastMembershipLogId {
-        last_membership_log_id: *metrics.membership_config.log_id(),
-    };
-    let raft = node.raft.clone();
+    let (raft, current) = (node.raft.clone(), metrics.membership_config.clone());
     // On its own: whoever waits for it may give up between the two entries.
-    let change = RT::spawn(async move { raft.change_membership_if(members, false, [unchanged]).await });
+    let change = RT::spawn(async move { append_change(&raft, &current, members).await });
     let changed = match node.in_time(change).await {
         None => return Err(MembershipError::NoQuorum),
         Some(Err(error)) => return Err(MembershipError::Stopped(error.to_string())),
@@ -280,6 +278,38 @@ async fn change<RT: AsyncRuntime>(
             })
         }
         Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => Err(MembershipError::NoQuorum),
+        // This leader has not committed an entry yet, and is not announced before that.
+        Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            ChangeMembershipError::UncommittedLeaderLog(_),
+        ))) => Err(MembershipError::NotLeader { leader: None }),
         Err(RaftError::APIError(other)) => Err(MembershipError::Refused(other.to_string())),
     }
+}
+
+/// openraft alone would add or remove one voter in a single entry. Until that is committed the former voters can still elect a
+/// leader, but are no longer all asked, and [`crate::reverts`] could not rule out such a leader.
+async fn append_change<RT: AsyncRuntime>(
+    raft: &RaftOf<RT>,
+    current: &types::StoredMembership,
+    members: ChangeMembers<u64, types::Member>,
+) -> Result<ClientWriteResponse<TypeConfig<RT>>, RaftError<TypeConfig<RT>, ClientWriteError<TypeConfig<RT>>>>
+{
+    let after = |last_membership_log_id| {
+        [Precondition::LastMembershipLogId {
+            last_membership_log_id,
+        }]
+    };
+    let mut last = *current.log_id();
+    let goal = members.clone().apply(current.membership(), false).ok();
+    if let Some(goal) =
+        goal.filter(|goal| goal.get_joint_config().last() != current.get_joint_config().last())
+    {
+        let joint = current.membership().joint_with(&goal);
+        last = Some(
+            raft.append_membership(joint, EntryPayload::Blank, after(last))
+                .await?
+                .log_id,
+        );
+    }
+    raft.change_membership_if(members, false, after(last)).await
 }

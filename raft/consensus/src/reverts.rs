@@ -7,7 +7,7 @@
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftMetrics;
-use openraft::raft::{StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendError, AppendResult};
 use openraft::type_config::alias::{InstantOf, WatchReceiverOf};
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
@@ -66,9 +66,9 @@ impl Reverts {
     }
 
     /// Whether openraft may see this reply to a heartbeat or to entries.
-    pub fn admit(&self, follower: u64, reply: &StreamAppendResult<C>) -> bool {
+    pub fn admit(&self, follower: u64, reply: &AppendResult<C>) -> bool {
         match reply {
-            Err(StreamAppendError::Conflict(at)) => return self.admit_conflict(follower, at.index),
+            Err(AppendError::Conflict { log_id, .. }) => return self.admit_conflict(follower, log_id.index),
             Ok(Some(matched)) => {
                 if let Some(revert) = self.followers.lock().get_mut(&follower)
                     && revert.repair != LogRepair::Done

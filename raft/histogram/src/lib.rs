@@ -1,9 +1,8 @@
 //! The counters that openraft's statistics are made of, in place of crates.io's `base2histogram`.
 //!
-//! That crate fills tables for sixteen bucket widths, 22 MiB, as soon as the first histogram is made, though openraft
-//! uses one width; and nothing reads these statistics, since openraft's feature `runtime-stats` is off. So the
-//! workspace's `[patch.crates-io]` puts this one in its place. It must bear that package's name and version, and serves
-//! what openraft calls of it, nothing more. Only openraft calls it; no room of ours does.
+//! That crate fills 22 MiB of tables as soon as the first histogram is made. openraft links it, although it counts
+//! nothing while its feature `runtime-stats` is off. So the workspace's `[patch.crates-io]` puts this one in its place.
+//! It must bear that package's name and version, and serves what openraft calls of it, nothing more. Only openraft calls it.
 
 mod chart;
 

@@ -14,6 +14,7 @@
 
 pub mod key;
 pub mod memory;
+pub mod records;
 pub mod rocks;
 mod seal;
 mod snapshots;

@@ -56,7 +56,9 @@ impl<RT: AsyncRuntime> openraft::RaftTypeConfig for TypeConfig<RT> {
     /// Plain Raft: at most one leader in a term.
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Payload, u64, Member>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Member>;
+    type Payload = openraft::EntryPayload<Payload, Membership>;
     type Entry = Entry;
     type AsyncRuntime = RT;
     type Responder<T>
@@ -74,10 +76,10 @@ pub type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
 pub type CommittedLeaderId = <LeaderId as openraft::vote::RaftLeaderId>::Committed;
 pub type LogId = openraft::LogId<CommittedLeaderId>;
 pub type Vote = openraft::impls::Vote<LeaderId>;
-pub type Entry = openraft::Entry<CommittedLeaderId, openraft::EntryPayload<Payload, u64, Member>>;
+pub type Entry = openraft::Entry<CommittedLeaderId, openraft::EntryPayload<Payload, Membership>>;
 pub type Membership = openraft::Membership<u64, Member>;
-pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, Member>;
-pub type SnapshotMeta = openraft::storage::SnapshotMeta<CommittedLeaderId, u64, Member>;
+pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub type SnapshotMeta = openraft::storage::SnapshotMeta<CommittedLeaderId, Membership>;
 
 /// An encoded proposal. Encoded once by the proposer; log and wire carry the bytes as they are.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -130,9 +132,9 @@ pub struct Member {
 }
 
 /// What became of an entry, told to whoever proposed it. Never stored or sent.
-#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, Debug)]
 pub enum Reply {
-    Applied(#[serde(skip)] Arc<[Event]>),
+    Applied(Arc<[Event]>),
     Refused(Refusal),
     /// An election or a change of membership.
     #[default]

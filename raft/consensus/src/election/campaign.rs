@@ -1,7 +1,8 @@
 //! The task that acts on the timer: heartbeats on the leader, pre-votes and elections on the other voters.
 
-use super::Elections;
+use super::{Elections, vote_despite_lease};
 use crate::config::Peer;
+use crate::leadership::role_changed;
 use crate::node::{Ask, PreVote, PreVoteResponse, RaftOf};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -34,11 +35,11 @@ pub(crate) async fn run<RT: AsyncRuntime>(
             raft: &raft,
             elections: &elections,
             ask: &*ask,
-            view,
+            view: view.clone(),
         };
         tokio::select! {
             biased;
-            changed = metrics.changed() => if changed.is_err() { return },
+            runs = role_changed::<RT>(&mut metrics, view) => if !runs { return },
             () = role.act() => return,
         }
     }
@@ -196,10 +197,9 @@ impl<RT: AsyncRuntime> Role<'_, RT> {
     async fn adopt_term(&self, seen: Vote) {
         if seen.leader_id.term > self.view.vote.leader_id.term {
             let vote = Vote::new(seen.leader_id.term, seen.leader_id.voted_for);
-            let mut request = VoteRequest::new(vote, self.request().last_log);
-            request.leadership_transfer = true;
+            let request = VoteRequest::new(vote, self.request().last_log);
             // Fails only when openraft has stopped, which ends this task.
-            let _ = self.raft.vote(request).await;
+            let _ = vote_despite_lease(self.raft, request).await;
         }
     }
 

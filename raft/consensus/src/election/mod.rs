@@ -16,11 +16,11 @@ pub(crate) use campaign::run;
 pub(crate) use votes::TimedVotes;
 
 use crate::config::Timing;
-use crate::node::Node;
+use crate::node::{Node, RaftOf};
 use openraft::Instant;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendResult, VoteRequest, VoteResponse};
 use openraft::type_config::AsyncRuntime;
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -78,6 +78,17 @@ fn jitter<RT: AsyncRuntime>(timing: Timing) -> Duration {
 
 type Response<T, RT> = Result<T, RaftError<TypeConfig<RT>>>;
 
+/// openraft's own lease in effect never ends. It is ignored for a transfer that names the receiver's current vote.
+async fn vote_despite_lease<RT: AsyncRuntime>(
+    raft: &RaftOf<RT>,
+    mut request: VoteRequest<TypeConfig<RT>>,
+) -> Response<VoteResponse<TypeConfig<RT>>, RT> {
+    // Not from the metrics, which show a vote only after its sync.
+    let current = raft.with_raft_state(|state| *state.vote_ref()).await;
+    request.leadership_transfer_from = Some(current.map_err(RaftError::Fatal)?);
+    raft.vote(request).await
+}
+
 /// Requests of other managers that concern the timer. A network calls these, not openraft's methods of the same names.
 impl<RT: AsyncRuntime> Node<RT> {
     /// Restarts the timer when a leader's message arrives, however long its response takes.
@@ -92,7 +103,7 @@ impl<RT: AsyncRuntime> Node<RT> {
     pub async fn append_entries(
         &self,
         request: AppendEntriesRequest<TypeConfig<RT>>,
-    ) -> Response<AppendEntriesResponse<TypeConfig<RT>>, RT> {
+    ) -> Response<AppendResult<TypeConfig<RT>>, RT> {
         self.received_from_leader(&request.vote);
         self.raft.append_entries(request).await
     }
@@ -102,7 +113,7 @@ impl<RT: AsyncRuntime> Node<RT> {
     pub(crate) async fn heartbeat(
         &self,
         request: AppendEntriesRequest<TypeConfig<RT>>,
-    ) -> Response<AppendEntriesResponse<TypeConfig<RT>>, RT> {
+    ) -> Response<AppendResult<TypeConfig<RT>>, RT> {
         let (vote, is_empty) = (request.vote, request.entries.is_empty());
         let previous = request.prev_log_id;
         let mut appended = pin!(self.append_entries(request));
@@ -115,17 +126,19 @@ impl<RT: AsyncRuntime> Node<RT> {
         tokio::select! {
             biased;
             response = &mut appended => response,
-            Ok(true) = follows, if is_empty && has_previous => Ok(AppendEntriesResponse::Success),
+            Ok(true) = follows, if is_empty && has_previous => Ok(Ok(previous)),
         }
     }
 
     pub async fn vote(
         &self,
-        mut request: VoteRequest<TypeConfig<RT>>,
+        request: VoteRequest<TypeConfig<RT>>,
     ) -> Response<VoteResponse<TypeConfig<RT>>, RT> {
-        // This flag makes openraft ignore its own lease, which in effect never ends.
-        request.leadership_transfer |= !self.elections.timer.lock().has_leader(self.elections.now());
-        self.raft.vote(request).await
+        let has_leader = self.elections.timer.lock().has_leader(self.elections.now());
+        if has_leader && request.leadership_transfer_from.is_none() {
+            return self.raft.vote(request).await;
+        }
+        vote_despite_lease(&self.raft, request).await
     }
 
     /// Whether this manager would vote for the sender. Answered from memory, also while a sync blocks openraft.

@@ -3,6 +3,7 @@
 use super::heartbeats::Heartbeats;
 use super::pipeline::Pipeline;
 use crate::config::{Dial, Peer};
+use crate::messages::{self, Body};
 use crate::node::{Ask, PreVote, PreVoteResponse};
 use crate::reverts::{LogRepair, Reverts};
 use async_trait::async_trait;
@@ -12,27 +13,26 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use shoal_api_wire::channel;
 use shoal_api_wire::raft::raft_client::RaftClient;
 use shoal_api_wire::raft::{Message, ReadIndexRequest};
-use shoal_raft_log::types::{CommittedLeaderId, Member, TypeConfig, Vote};
+use shoal_raft_log::types::{CommittedLeaderId, Member, Membership, TypeConfig, Vote};
 use shoal_raft_objects::{RaftId, codec};
 use shoal_raft_store::State;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tonic::transport::Channel;
 
 type C = TypeConfig<TokioRuntime>;
-type SnapshotOf = openraft::storage::Snapshot<CommittedLeaderId, u64, Member, State>;
+type SnapshotOf = openraft::storage::Snapshot<CommittedLeaderId, Membership, State>;
 
 /// The timeout for opening a stream of entries.
 const STREAM_OPENS: Duration = Duration::from_secs(5);
@@ -45,15 +45,18 @@ pub struct Peers {
     /// By Raft id, with the address that it was made for.
     channels: Arc<Mutex<HashMap<u64, (String, Channel)>>>,
     pub(crate) reverts: Arc<Reverts>,
+    /// Closes when this manager has stopped.
+    running: watch::Receiver<()>,
 }
 
 impl Peers {
-    pub fn new(dial: Arc<dyn Dial>, heartbeat: Duration) -> Peers {
+    pub fn new(dial: Arc<dyn Dial>, heartbeat: Duration, running: watch::Receiver<()>) -> Peers {
         Peers {
             dial,
             heartbeat,
             channels: Arc::default(),
             reverts: Arc::default(),
+            running,
         }
     }
 
@@ -86,6 +89,7 @@ impl Peers {
             heartbeats: Heartbeats::default(),
             sequential: false,
             reverts: self.reverts.clone(),
+            running: self.running.clone(),
         }
     }
 }
@@ -109,7 +113,7 @@ impl Ask for Peers {
     async fn pre_vote(&self, voter: &Peer, request: PreVote) -> io::Result<PreVoteResponse> {
         let channel = self.channel(voter).map_err(io::Error::other)?;
         let request = VoteRequest::<C>::new(request.vote, request.last_log);
-        let request = message(voter.id.0, &request).map_err(io::Error::other)?;
+        let request = message(voter.id.0, request).map_err(io::Error::other)?;
         let response = client(channel)
             .pre_vote(request)
             .await
@@ -154,6 +158,7 @@ pub struct Link {
     /// The link carries heartbeats, which come one by one.
     sequential: bool,
     reverts: Arc<Reverts>,
+    running: watch::Receiver<()>,
 }
 
 /// One call, by name, within its time.
@@ -174,13 +179,13 @@ fn unreachable(why: impl ToString) -> RPCError<C> {
     RPCError::Unreachable(Unreachable::from_string(why))
 }
 
-fn open<T: DeserializeOwned>(body: &[u8]) -> Result<T, RPCError<C>> {
-    codec::decode(body).map_err(|e| RPCError::Network(NetworkError::new(&e)))
+fn open<T: Body>(body: &[u8]) -> Result<T, RPCError<C>> {
+    messages::decode(body).map_err(|e| RPCError::Network(NetworkError::new(&e)))
 }
 
 /// Decodes a follower's reply to a heartbeat or to entries.
-fn open_append(reverts: &Reverts, from: u64, body: &[u8]) -> Result<StreamAppendResult<C>, RPCError<C>> {
-    let reply: StreamAppendResult<C> = open(body)?;
+fn open_append(reverts: &Reverts, from: u64, body: &[u8]) -> Result<AppendResult<C>, RPCError<C>> {
+    let reply: AppendResult<C> = open(body)?;
     match reverts.admit(from, &reply) {
         true => Ok(reply),
         false => Err(unreachable("its log was reverted")),
@@ -192,15 +197,22 @@ impl Link {
         self.client.clone().map_err(unreachable)
     }
 
-    fn message<T: Serialize>(&self, body: &T) -> Result<Message, RPCError<C>> {
+    /// openraft reads a stream to its end even after it has stopped, and holds the log open meanwhile. A manager that does not
+    /// reply must not delay the closing.
+    fn stopped(&self) -> impl Future<Output = ()> + Send + 'static {
+        let mut running = self.running.clone();
+        async move { while running.changed().await.is_ok() {} }
+    }
+
+    fn message<T: Body>(&self, body: T) -> Result<Message, RPCError<C>> {
         message(self.to, body).map_err(|e| RPCError::Network(NetworkError::new(&e)))
     }
 }
 
-fn message<T: Serialize>(to: u64, body: &T) -> Result<Message, codec::Error> {
+fn message<T: Body>(to: u64, body: T) -> Result<Message, codec::Error> {
     Ok(Message {
         to,
-        body: Bytes::from(codec::encode(body)?),
+        body: Bytes::from(messages::encode(body)?),
     })
 }
 
@@ -211,26 +223,20 @@ impl RaftNetworkV2<C> for Link {
         &mut self,
         request: AppendEntriesRequest<C>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        let range_last = request.entries.last().map(|e| e.log_id).or(request.prev_log_id);
+    ) -> Result<AppendResult<C>, RPCError<C>> {
         let sent = self
             .heartbeats
-            .send(self.client()?, self.message(&request)?, self.heartbeat);
+            .send(self.client()?, self.message(request)?, self.heartbeat);
         let response = tokio::time::timeout(option.hard_ttl(), sent).await;
         let response = response.map_err(|_| unreachable("heartbeat timed out"))?;
-        let result = open_append(&self.reverts, self.to, &response.map_err(unreachable)?.body)?;
-        Ok(match result {
-            Ok(last) if last == range_last => AppendEntriesResponse::Success,
-            Ok(last) => AppendEntriesResponse::PartialSuccess(last),
-            Err(error) => AppendEntriesResponse::from(Err(error)),
-        })
+        open_append(&self.reverts, self.to, &response.map_err(unreachable)?.body)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<C>, RPCError<C>>>, RPCError<C>>>
     where
         S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,
     {
@@ -249,18 +255,21 @@ impl RaftNetworkV2<C> for Link {
             let (pipeline, requests) = Pipeline::new(first, input);
             // A request that cannot be encoded ends the stream; the replies end with it.
             let requests = requests
-                .map(move |request| message(to, &request))
+                .map(move |request| message(to, request))
                 .take_while(|message| std::future::ready(message.is_ok()))
                 .filter_map(|message| std::future::ready(message.ok()));
-            let replies = tokio::time::timeout(STREAM_OPENS, client.replicate(requests))
-                .await
+            let opened = tokio::select! {
+                opened = tokio::time::timeout(STREAM_OPENS, client.replicate(requests)) => opened,
+                () = self.stopped() => return Err(unreachable("this manager has stopped")),
+            };
+            let replies = opened
                 .map_err(|_| unreachable("replicate timed out"))?
                 .map_err(unreachable)?
                 .into_inner();
             let reverts = self.reverts.clone();
             let replies =
                 replies.map(move |reply| open_append(&reverts, to, &reply.map_err(unreachable)?.body));
-            Ok(pipeline.run(replies).boxed())
+            Ok(pipeline.run(replies).take_until(self.stopped()).boxed())
         }
         .boxed()
     }
@@ -270,7 +279,7 @@ impl RaftNetworkV2<C> for Link {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        call!(self.vote, &request, option)
+        call!(self.vote, request, option)
     }
 
     async fn full_snapshot(
@@ -282,14 +291,14 @@ impl RaftNetworkV2<C> for Link {
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         let gone = |why: String| StreamingError::Unreachable(Unreachable::from_string(why));
         let mut client = self.client.clone().map_err(gone)?;
-        let head = message(self.to, &(vote, &snapshot.meta)).map_err(|e| gone(e.to_string()))?;
+        let head = message(self.to, (vote, snapshot.meta)).map_err(|e| gone(e.to_string()))?;
         let call = |chunks| async move { client.snapshot(chunks).await };
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
             reply = super::snapshot::send(head, snapshot.snapshot, option.hard_ttl(), call) => {
                 let reply = reply.map_err(|e| gone(e.to_string()))?.into_inner();
-                codec::decode(&reply.body).map_err(|e| gone(e.to_string()))
+                messages::decode(&reply.body).map_err(|e| gone(e.to_string()))
             }
         }
     }
@@ -299,7 +308,7 @@ impl RaftNetworkV2<C> for Link {
         request: TransferLeaderRequest<C>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<C>, RPCError<C>> {
-        call!(self.transfer, &request, option)
+        call!(self.transfer, request, option)
     }
 
     /// A manager that restarts or joins should not wait long for the leader's next attempt.

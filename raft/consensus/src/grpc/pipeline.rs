@@ -1,10 +1,10 @@
-//! The leader's stream of log entries to one manager: when a request is sent, and which replies openraft sees.
+//! The leader's stream of log entries to one manager: when a request is sent, and how long its reply may take.
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft::errors::{RPCError, Unreachable};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft_rt_tokio::TokioRuntime;
-use shoal_raft_log::types::{LogId, TypeConfig};
+use shoal_raft_log::types::TypeConfig;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 type C = TypeConfig<TokioRuntime>;
 type Request = AppendEntriesRequest<C>;
-type Reply = Result<StreamAppendResult<C>, RPCError<C>>;
+type Reply = Result<AppendResult<C>, RPCError<C>>;
 
 /// After entries, the next request waits for their reply, so that the writes in between share one message and one sync. It waits
 /// no longer than this for a slow disk or a distant manager.
@@ -33,16 +33,13 @@ pub(super) struct Pipeline<I> {
 struct Sent {
     at: Instant,
     has_entries: bool,
-    last: Option<LogId>,
 }
 
 impl Sent {
     fn now(request: &Request) -> Self {
-        let last = request.entries.last().map(|entry| entry.log_id);
         Self {
             at: Instant::now(),
-            has_entries: last.is_some(),
-            last: last.or(request.prev_log_id),
+            has_entries: !request.entries.is_empty(),
         }
     }
 }
@@ -80,9 +77,7 @@ impl<I: Stream<Item = Request> + Unpin> Pipeline<I> {
                 biased;
                 reply = replies.next() => {
                     self.unanswered.pop_front();
-                    if !self.is_ambiguous(reply.as_ref()?) {
-                        return reply;
-                    }
+                    return reply;
                 }
                 sent = self.send_next(), if self.out.is_some() => match sent {
                     Some(sent) => self.unanswered.push_back(sent),
@@ -93,14 +88,6 @@ impl<I: Stream<Item = Request> + Unpin> Pipeline<I> {
                 }
             }
         }
-    }
-
-    /// openraft matches replies by log id, so it would credit this one to the next request too, which only announces a commit.
-    /// An old reply could then confirm a read on a deposed leader. The next reply acknowledges the same entries.
-    ///
-    /// Requests are taken in the task that reads the replies, so that none slips in between this check and openraft's.
-    fn is_ambiguous(&self, reply: &Reply) -> bool {
-        matches!((reply, self.unanswered.front()), (Ok(Ok(matching)), Some(next)) if next.last <= *matching)
     }
 
     /// Safe to cancel.
@@ -121,7 +108,7 @@ mod tests {
     use super::*;
     use futures_util::FutureExt;
     use openraft::entry::RaftEntry;
-    use shoal_raft_log::types::{CommittedLeaderId, Entry, Vote};
+    use shoal_raft_log::types::{CommittedLeaderId, Entry, LogId, Vote};
     use std::ops::Range;
     use tokio::time::{advance, timeout};
 
@@ -179,16 +166,5 @@ mod tests {
         assert!(has_item(&mut seen));
         assert!(timeout(REPLY_TIMEOUT / 2, seen.next()).await.is_err());
         assert!(seen.next().await.unwrap().is_err());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_old_reply_does_not_answer_a_later_request() {
-        let (mut wire, acknowledge, mut seen) = after_one_entry(request(2..2)).await;
-        advance(BATCH_WAIT * 2).await;
-        assert!(!has_item(&mut seen) && has_item(&mut wire));
-        acknowledge(1);
-        assert!(!has_item(&mut seen));
-        acknowledge(1);
-        assert_eq!(seen.next().await.unwrap().unwrap().unwrap(), Some(id(1)));
     }
 }

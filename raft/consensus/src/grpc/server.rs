@@ -1,18 +1,16 @@
 //! The answering side.
 
 use crate::machine::Machine;
+use crate::messages::{self, Body};
 use crate::node::Node;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::AppendEntriesRequest;
 use openraft_rt_tokio::TokioRuntime;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use shoal_api_wire::raft::raft_server::Raft;
 use shoal_api_wire::raft::{Message, ReadIndexRequest, ReadIndexResponse};
 use shoal_raft_log::types::{SnapshotMeta, TypeConfig, Vote};
-use shoal_raft_objects::codec;
 use shoal_raft_store::snapshot;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -57,23 +55,12 @@ impl Service {
     }
 
     async fn answer_heartbeat(&self, message: Message) -> Result<Response<Message>, Status> {
-        let request: AppendEntriesRequest<C> = self.open(message)?;
-        let (previous, last) = (
-            request.prev_log_id,
-            request.entries.last().map(|e| e.log_id).or(request.prev_log_id),
-        );
-        let answered = self.node.heartbeat(request).await;
-        respond(answered.map(|response| -> StreamAppendResult<C> {
-            match response {
-                openraft::raft::AppendEntriesResponse::Conflict if previous.is_none() => Ok(None),
-                response => response.into_stream_result(previous, last),
-            }
-        }))
+        respond(self.node.heartbeat(self.open(message)?).await)
     }
 
-    fn open<T: DeserializeOwned>(&self, message: Message) -> Result<T, Status> {
+    fn open<T: Body>(&self, message: Message) -> Result<T, Status> {
         self.check(message.to)?;
-        codec::decode(&message.body).map_err(|e| Status::invalid_argument(e.to_string()))
+        messages::decode(&message.body).map_err(|e| Status::invalid_argument(e.to_string()))
     }
 }
 
@@ -98,17 +85,17 @@ impl Drop for LeaderConnection {
     }
 }
 
-fn seal<T: Serialize>(body: &T) -> Result<Message, Status> {
-    let body = codec::encode(body).map_err(|e| Status::internal(e.to_string()))?;
+fn seal<T: Body>(body: T) -> Result<Message, Status> {
+    let body = messages::encode(body).map_err(|e| Status::internal(e.to_string()))?;
     Ok(Message {
         to: 0,
         body: Bytes::from(body),
     })
 }
 
-fn respond<T: Serialize, E: ToString>(result: Result<T, E>) -> Result<Response<Message>, Status> {
+fn respond<T: Body, E: ToString>(result: Result<T, E>) -> Result<Response<Message>, Status> {
     let body = result.map_err(|e| Status::unavailable(e.to_string()))?;
-    Ok(Response::new(seal(&body)?))
+    Ok(Response::new(seal(body)?))
 }
 
 #[tonic::async_trait]
@@ -148,7 +135,7 @@ impl Raft for Service {
         );
         let results = self.raft().stream_append(requests);
         let replies = results.map(|result| match result {
-            Ok(result) => seal(&result),
+            Ok(result) => seal(result),
             Err(fatal) => Err(Status::unavailable(fatal.to_string())),
         });
         Ok(Response::new(replies.boxed()))
@@ -176,7 +163,7 @@ impl Raft for Service {
 
     async fn pre_vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
         let response = self.node.pre_vote(&self.open(request.into_inner())?);
-        Ok(Response::new(seal(&response)?))
+        Ok(Response::new(seal(response)?))
     }
 
     async fn snapshot(&self, request: Request<Streaming<Message>>) -> Result<Response<Message>, Status> {

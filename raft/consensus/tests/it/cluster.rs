@@ -5,9 +5,9 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use openraft_rt_tokio::TokioRuntime;
 use shoal_api_wire::raft::Message;
 use shoal_api_wire::raft::raft_server::Raft;
-use shoal_raft_consensus::{MembershipError, ProposeError};
+use shoal_raft_consensus::{MembershipError, ProposeError, engine};
 use shoal_raft_log::types::{CommittedLeaderId, LogId, TypeConfig, Vote};
-use shoal_raft_objects::{RaftId, codec};
+use shoal_raft_objects::RaftId;
 use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -185,7 +185,7 @@ async fn a_leader_refuses_pre_votes_right_after_a_join() {
     tokio::time::sleep(Duration::from_secs(2)).await;
     join(&first, &second).await;
     let request = VoteRequest::<C>::new(Vote::new(9, 11), Some(LogId::new(CommittedLeaderId::new(8), 100)));
-    let body = codec::encode(&request).unwrap().into();
+    let body = engine::encode(request).unwrap().into();
     let request = tonic::Request::new(Message { to: 1, body });
     let response = first
         .consensus
@@ -194,8 +194,21 @@ async fn a_leader_refuses_pre_votes_right_after_a_join() {
         .pre_vote(request)
         .await
         .unwrap();
-    let response: VoteResponse<C> = codec::decode(&response.into_inner().body).unwrap();
+    let response: VoteResponse<C> = engine::decode(&response.into_inner().body).unwrap();
     assert!(!response.vote_granted);
     second.close().await;
     first.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_closes_its_log_while_a_follower_hangs() {
+    const HANGS: Duration = Duration::from_secs(8);
+    let dir = tempfile::tempdir().unwrap();
+    let mut managers = three(dir.path()).await;
+    managers[2].freeze(HANGS);
+    managers[0].consensus.propose(&create("web")).await.unwrap();
+    let began = Instant::now();
+    managers.remove(0).close().await;
+    assert!(began.elapsed() < HANGS / 2, "{:?}", began.elapsed());
+    managers.into_iter().for_each(Manager::kill);
 }

@@ -3,6 +3,7 @@
 mod cluster;
 mod epochs;
 mod members;
+mod released;
 mod reverts;
 mod single;
 mod suite;

@@ -70,3 +70,21 @@ async fn a_new_leader_finishes_what_the_last_one_left() {
         .unwrap();
     lives_without(managers, 1).await;
 }
+
+/// The repair of a reverted log relies on the entry with both sets of voters.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_comes_and_goes_in_two_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = Manager::start(dir.path(), 1, None).await;
+    first.consensus.bootstrap().await.unwrap();
+    let second = Manager::start(dir.path(), 11, None).await;
+    let applied = || first.consensus.state().applied();
+    let before = applied();
+    join(&first, &second).await;
+    assert_eq!(applied() - before, 3, "one for the learner, two for the voter");
+    first.consensus.remove_manager(second.peer().id).await.unwrap();
+    assert_eq!(applied() - before, 5);
+    assert_eq!(first.consensus.members().len(), 1);
+    second.close().await;
+    first.close().await;
+}

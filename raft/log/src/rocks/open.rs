@@ -3,9 +3,10 @@
 use super::failure::{Failure, Faults, Health, is_disk_full};
 use super::{RocksLog, RocksSnapshots, cf, meta, torn};
 use crate::key::{self, DataKey};
+use crate::records;
 use crate::seal::{Sealer, Unsealed};
 use crate::tail::Tail;
-use crate::types::{Entry, LogId, Vote};
+use crate::types::{Entry, LogId};
 use openraft::type_config::AsyncRuntime;
 use parking_lot::Mutex;
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBRecoveryMode, IteratorMode};
@@ -258,10 +259,11 @@ fn read_tail(base: &Base, path: &Path) -> Result<Tail, Error> {
         path: path.to_owned(),
         source,
     };
-    let purged = base.get_meta::<LogId>(meta::PURGED).map_err(read)?;
-    let vote = base.get_meta::<Vote>(meta::VOTE).map_err(read)?;
-    let committed = base.get_meta::<LogId>(meta::COMMITTED).map_err(read)?;
-    let mut tail = Tail::recovered(vote, committed, purged);
+    let purged = base.get_meta::<records::LogId>(meta::PURGED).map_err(read)?;
+    let purged = purged.map(LogId::from);
+    let vote = base.get_meta::<records::Vote>(meta::VOTE).map_err(read)?;
+    let committed = base.get_meta::<records::LogId>(meta::COMMITTED).map_err(read)?;
+    let mut tail = Tail::recovered(vote.map(Into::into), committed.map(Into::into), purged);
     let mut newest: Vec<Entry> = Vec::new();
     let entries = base
         .db
@@ -319,7 +321,8 @@ impl Base {
 
     pub fn open_entry(&self, key: &[u8], record: &[u8]) -> std::io::Result<Entry> {
         let plain = self.sealer.open(cf::LOG, key, record)?;
-        codec::decode(&plain).map_err(std::io::Error::other)
+        let entry: records::Entry = codec::decode(&plain).map_err(std::io::Error::other)?;
+        Ok(entry.into())
     }
 
     /// The only place that writes. An error is final: what reached the disk is unknown, so nothing may follow it.

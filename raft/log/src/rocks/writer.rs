@@ -3,6 +3,7 @@
 use super::failure::Failure;
 use super::open::Base;
 use super::{cf, meta};
+use crate::records;
 use crate::tail::Tail;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 use openraft::storage::IOFlushed;
@@ -130,17 +131,18 @@ impl<RT: AsyncRuntime> Group<'_, RT> {
                     last: entries.last().map(|e| e.log_id.index),
                     done,
                 });
-                for entry in &entries {
-                    self.put(cf::LOG, &entry.log_id.index.to_be_bytes(), entry)?;
+                for entry in entries {
+                    let key = entry.log_id.index.to_be_bytes();
+                    self.put(cf::LOG, &key, &records::Entry::from(entry))?;
                 }
             }
             Request::Vote { vote, done } => {
                 self.sync = true;
                 self.done.push(Done::Vote(done));
-                self.put(cf::META, meta::VOTE, &vote)?;
+                self.put(cf::META, meta::VOTE, &records::Vote::from(vote))?;
             }
             Request::Written(done) => self.done.push(Done::Written(done)),
-            Request::Committed(Some(id)) => self.put(cf::META, meta::COMMITTED, &id)?,
+            Request::Committed(Some(id)) => self.put(cf::META, meta::COMMITTED, &records::LogId::from(id))?,
             Request::Committed(None) => self.batch.delete_cf(self.base.cf(cf::META)?, meta::COMMITTED),
             Request::Truncate { from } => {
                 let log = self.base.cf(cf::LOG)?;
@@ -148,7 +150,7 @@ impl<RT: AsyncRuntime> Group<'_, RT> {
                     .delete_range_cf(log, from.to_be_bytes(), u64::MAX.to_be_bytes());
             }
             Request::Purge(upto) => {
-                self.put(cf::META, meta::PURGED, &upto)?;
+                self.put(cf::META, meta::PURGED, &records::LogId::from(upto))?;
                 let log = self.base.cf(cf::LOG)?;
                 self.batch
                     .delete_range_cf(log, 0u64.to_be_bytes(), (upto.index + 1).to_be_bytes());

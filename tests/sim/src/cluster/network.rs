@@ -5,15 +5,15 @@ use async_trait::async_trait;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::type_config::AsyncRuntime;
 use parking_lot::Mutex;
 use rand::RngExt;
 use shoal_raft_consensus::Peer;
-use shoal_raft_consensus::engine::{Ask, CHUNK_BYTES, Node, PreVote, PreVoteResponse, TypeConfig};
-use shoal_raft_log::types::{CommittedLeaderId, Member, Vote};
+use shoal_raft_consensus::engine::{Ask, Body, CHUNK_BYTES, Node, PreVote, PreVoteResponse, TypeConfig};
+use shoal_raft_log::types::{CommittedLeaderId, Member, Membership, Vote};
 use shoal_raft_objects::RaftId;
 use shoal_raft_store::{State, snapshot};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 type C = TypeConfig<Virtual>;
-type SnapshotOf = openraft::storage::Snapshot<CommittedLeaderId, u64, Member, State>;
+type SnapshotOf = openraft::storage::Snapshot<CommittedLeaderId, Membership, State>;
 
 /// The weather, and who is there. Clones are the same network.
 #[derive(Clone)]
@@ -226,6 +226,10 @@ fn unreachable(why: impl ToString) -> RPCError<C> {
     RPCError::Unreachable(Unreachable::from_string(why))
 }
 
+fn as_received<T: Body>(body: T) -> T {
+    T::from_form(body.into_form())
+}
+
 /// One call there and back, within its time.
 macro_rules! call {
     ($link:ident, $option:expr, $node:ident => $answer:expr) => {{
@@ -235,7 +239,8 @@ macro_rules! call {
             let $node = network.node(to).map_err(unreachable)?;
             let answer = $answer.await.map_err(unreachable)?;
             network.carry(to, me).await.map_err(unreachable)?;
-            Ok(answer)
+            // With only what a real message holds.
+            Ok(as_received(answer))
         };
         match Virtual::timeout($option.hard_ttl(), call).await {
             Ok(answer) => answer,
@@ -251,7 +256,7 @@ impl RaftNetworkV2<C> for Link {
         &mut self,
         request: AppendEntriesRequest<C>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
+    ) -> Result<AppendResult<C>, RPCError<C>> {
         call!(self, option, node => node.append_entries(request))
     }
 
@@ -260,7 +265,7 @@ impl RaftNetworkV2<C> for Link {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        call!(self, option, node => node.vote(request))
+        call!(self, option, node => node.vote(as_received(request)))
     }
 
     async fn full_snapshot(

@@ -291,6 +291,14 @@ impl Instant for At {
         // Never so early that going back by a lease would stick at zero.
         At(now() + 3_600_000_000_000)
     }
+
+    fn checked_add(&self, by: Duration) -> Option<At> {
+        self.0.checked_add(by.as_nanos().try_into().ok()?).map(At)
+    }
+
+    fn checked_sub(&self, by: Duration) -> Option<At> {
+        self.0.checked_sub(by.as_nanos().try_into().ok()?).map(At)
+    }
 }
 
 /// Resolves at its time. Forgotten when dropped.
