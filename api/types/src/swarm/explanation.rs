@@ -2,6 +2,7 @@
 
 use super::ResolvedImage;
 use super::orchestration::{DependencyStatus, JobRun, RebalanceStatus, ScheduleStatus};
+use super::replica_status::{ReplicaStatus, Rollout};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,9 +24,13 @@ pub struct ServiceExplanation {
     /// The image as the spec names it, and what that was resolved to.
     pub image: String,
     pub resolved_image: Vec<ResolvedImage>,
-    pub waiting: Vec<WaitingReplica>,
+    /// Absent up to release 0.4.0, as is `replicas`.
+    pub rollout: Option<Rollout>,
+    pub replicas: Vec<ReplicaStatus>,
+    /// Replicas whose newest task neither runs nor is complete.
+    pub waiting: Vec<ReplicaStatus>,
     /// Replicas that have failed and get no further attempt.
-    pub failed: Vec<WaitingReplica>,
+    pub failed: Vec<ReplicaStatus>,
     /// Replicas that move with their volumes, or did within the last hour.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<super::MoveStatus>,
@@ -39,20 +44,6 @@ pub struct ServiceExplanation {
     pub nodes: Vec<NodeVerdict>,
     /// Sentences about volumes that hold replicas, and about earlier versions of secrets and configs.
     pub notes: Vec<String>,
-}
-
-/// A replica whose newest task neither runs nor is complete.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct WaitingReplica {
-    pub name: String,
-    #[serde(rename = "TaskID")]
-    pub task_id: String,
-    pub state: String,
-    #[serde(serialize_with = "crate::os_error::serialize")]
-    pub reason: String,
-    /// Of the replica's last task that ended, if that failed.
-    pub last_error: String,
 }
 
 /// Whether a node could take the replicas that wait for a node or, if none does, one more.

@@ -11,6 +11,7 @@ mod orchestration;
 mod plugin_spec;
 mod project_files;
 mod replica_move;
+mod replica_status;
 pub mod run_options;
 mod secret;
 mod service;
@@ -33,7 +34,7 @@ pub use container_spec::{
     SeLinuxContext, SeccompOpts, SecretFile, SecretReference,
 };
 pub use drain_plan::{DrainOutcome, DrainPlan, DrainedReplica};
-pub use explanation::{NodeVerdict, ServiceExplanation, WaitingReplica};
+pub use explanation::{NodeVerdict, ServiceExplanation};
 pub use node::{
     EngineDescription, ManagerStatus, Node, NodeAbsence, NodeCondition, NodeDescription, NodeHold,
     NodeResources, NodeSpec, NodeStatus, Platform, PluginDescription,
@@ -45,6 +46,7 @@ pub use orchestration::{
 pub use plugin_spec::{GrantedPrivilege, PluginSpec};
 pub use project_files::ProjectFileCopies;
 pub use replica_move::{MovePhase, MoveRequest, MoveStatus};
+pub use replica_status::{ReplicaCode, ReplicaPhase, ReplicaStatus, Rollout, RolloutState};
 pub use secret::{Config, ConfigSpec, Secret, SecretComparison, SecretSpec};
 pub use service::{
     Endpoint, EndpointSpec, JobStatus, ModeKind, PortConfig, ReplicatedJob, ReplicatedMode, Service,

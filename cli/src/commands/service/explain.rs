@@ -10,8 +10,10 @@ use anyhow::Result;
 use clap::Arg;
 use shoal_api_types::durations;
 use shoal_api_types::swarm::{
-    DependencyState, DependencyStatus, NodeVerdict, ScheduleStatus, ServiceExplanation, WaitingReplica,
+    DependencyState, DependencyStatus, NodeVerdict, ReplicaCode, ReplicaStatus, ScheduleStatus,
+    ServiceExplanation,
 };
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// For commands that follow a run or a rebalance.
@@ -135,6 +137,21 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
     } else if !found.update.is_empty() {
         out += &format!("{}\n", found.update);
     }
+    // Release 0.4.0 has only the other two lists.
+    let replicas: Vec<&ReplicaStatus> = match found.rollout {
+        Some(_) => found
+            .replicas
+            .iter()
+            .filter(|one| !one.reason.is_empty())
+            .collect(),
+        None => found.waiting.iter().chain(&found.failed).collect(),
+    };
+    let remedies: BTreeSet<&String> = replicas
+        .iter()
+        .map(|one| &one.remedy)
+        .chain(found.rollout.as_ref().map(|rollout| &rollout.remedy))
+        .filter(|remedy| !remedy.is_empty())
+        .collect();
     let sections: [(&str, Vec<String>); _] = [
         (routes::HEADER, found.routes.iter().map(routes::row).collect()),
         (
@@ -142,14 +159,10 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
             found.dependencies.iter().map(dependency_row).collect(),
         ),
         (
-            "REPLICA\tSTATE\tREASON",
-            found
-                .waiting
-                .iter()
-                .chain(&found.failed)
-                .map(replica_row)
-                .collect(),
+            "REPLICA\tSTATE\tCODE\tREASON",
+            replicas.iter().copied().map(replica_row).collect(),
         ),
+        ("TRY", remedies.into_iter().cloned().collect()),
         (
             "NODE\tTASKS\tFREE CPUS\tFREE MEMORY\tONE MORE FITS",
             found.nodes.iter().map(node_row).collect(),
@@ -213,8 +226,12 @@ fn dependency_row(dependency: &DependencyStatus) -> String {
     format!("{}\t{}\t{state}", dependency.service, dependency.condition)
 }
 
-fn replica_row(replica: &WaitingReplica) -> String {
-    let row = format!("{}\t{}\t{}", replica.name, replica.state, replica.reason);
+fn replica_row(replica: &ReplicaStatus) -> String {
+    let code = match replica.code {
+        ReplicaCode::Unknown => "-".into(),
+        code => code.to_string(),
+    };
+    let row = format!("{}\t{}\t{code}\t{}", replica.name, replica.state, replica.reason);
     match replica.last_error.as_str() {
         "" => row,
         error => format!("{row} (last error: {error})"),

@@ -1,7 +1,6 @@
 //! `shoal service …`.
 
 mod converge;
-mod exhausted;
 mod explain;
 mod image_origin;
 pub mod lists;

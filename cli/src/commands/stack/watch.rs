@@ -11,6 +11,7 @@ use shoal_api_types::Timestamp;
 use shoal_api_types::swarm::{Service, Task};
 use shoal_node_core_compose::jobs;
 use shoal_node_core_compose::progress::{Observation, State, Watched, observe};
+use shoal_node_core_compose::status::text::{Cause, cause};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -189,7 +190,7 @@ async fn failed_probe(s: &Session, task: &Task) -> Option<String> {
         .status
         .container_status
         .as_ref()
-        .filter(|_| task.status.err.contains("unhealthy"))?;
+        .filter(|_| matches!(cause(&task.status.err), Cause::Unhealthy | Cause::NeverHealthy))?;
     let found: serde_json::Value = s
         .client
         .get(&format!("/containers/{}/json", container.container_id))

@@ -2,15 +2,16 @@
 //!
 //! The answer comes from the scheduler's own filters, asked over the present state. Nothing of it is stored.
 
-use crate::orchestrator::{self, Slot, cron, depends, growth, is_dirty, rebalance, runs, update};
+use crate::orchestrator::{self, Slot, cron, depends, growth, rebalance, runs};
 use crate::scheduler::filter::Pipeline;
 use crate::scheduler::load_of;
 use crate::secret_versions::{Versioned, successor};
+use crate::status::{Replica, describe, replica_name, update_wait};
 use crate::volumes::{self, Affinity, Binding};
 use crate::{node_loss, task};
-use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
+use shoal_api_types::swarm::{NodeVerdict, ReplicaPhase, ServiceExplanation};
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{Config, Secret, Service, Task, TaskState, image_of};
+use shoal_raft_objects::{Config, Secret, Service, TaskState, Time, image_of};
 use shoal_raft_store::State;
 
 const NODE_NOTES_MAX: usize = 50;
@@ -24,7 +25,13 @@ pub fn replicas(state: &State, service: &Service) -> Vec<Slot> {
     slots.into_iter().filter(|slot| slot.counts(service)).collect()
 }
 
+/// Explains the service as of the state's last change.
 pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
+    explain_at(state, service, state.clock())
+}
+
+/// `now` is by the swarm's clock.
+pub fn explain_at(state: &State, service: &Service, now: Time) -> ServiceExplanation {
     let slots = replicas(state, service);
     let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
     notes.extend(node_notes(state, service));
@@ -45,12 +52,15 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     );
     notes.extend(rebalance::note(state, service));
     let dependencies = depends::statuses(state, service);
-    let (wanted, ended): (Vec<_>, Vec<_>) = slots.iter().partition(|slot| slot.wanted().next().is_some());
-    let not_running = |slots: Vec<&Slot>| {
-        slots
-            .into_iter()
-            .filter_map(|slot| waiting(state, slot))
-            .collect()
+    let (rollout, replicas) = describe(state, service, &slots, now);
+    let not_running = |is_wanted: bool| {
+        let is_listed = |Replica { task, phase, .. }: &Replica| {
+            task::is_wanted(task) == is_wanted
+                && *phase != ReplicaPhase::Running
+                && task.status.state != TaskState::Complete
+        };
+        let listed = replicas.iter().filter(|(replica, _)| is_listed(replica));
+        listed.map(|(_, status)| status.clone()).collect()
     };
     ServiceExplanation {
         name: service.spec.name.clone(),
@@ -79,32 +89,15 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
             .map(|rebalance| rebalance.status.clone()),
         image: image_of(&service.spec.task_template).to_owned(),
         resolved_image: crate::images::describe(&service.spec.task_template, service.image.as_deref()),
-        waiting: not_running(wanted),
-        failed: not_running(ended),
+        rollout: Some(rollout),
+        waiting: not_running(true),
+        failed: not_running(false),
+        replicas: replicas.into_iter().map(|(_, status)| status).collect(),
         moves: crate::moves::statuses(state, Some(&service.id), state.clock()),
         standbys: Vec::new(),
         nodes: verdicts(state, service, &bindings(state, &slots)),
         notes,
     }
-}
-
-fn waiting(state: &State, slot: &Slot) -> Option<WaitingReplica> {
-    let task = slot.wanted().last().or(slot.newest())?;
-    let reason = match task.status.state {
-        TaskState::Running if !node_loss::is_serving(state, task) => "its node is down".into(),
-        TaskState::Running | TaskState::Complete => return None,
-        _ if task::is_wanted(task) => task::waits_for(state, task),
-        _ => "the restart policy allows no further attempt".into(),
-    };
-    let ended = slot.tasks.iter().rfind(|other| !task::is_wanted(other));
-    let failed = ended.filter(|ended| task::ended_by_itself(ended) && ended.status.err != reason);
-    Some(WaitingReplica {
-        name: replica_name(state, task),
-        task_id: task.id.to_string(),
-        state: task.status.state.name().into(),
-        reason,
-        last_error: failed.map(|failed| failed.status.err.clone()).unwrap_or_default(),
-    })
 }
 
 /// The bindings of the replicas that wait for a node, if volumes bind all of them.
@@ -183,11 +176,7 @@ fn node_notes(state: &State, service: &Service) -> Vec<String> {
 }
 
 fn update_note(state: &State, service: &Service, slot: &Slot) -> Option<String> {
-    let task = slot
-        .wanted()
-        .find(|task| is_dirty(service, task, state.node(&task.node_id).map(|node| &**node)))?;
-    let reason =
-        update::postponement(state, service, slot).or_else(|| update::awaited_fetch(state, service, slot))?;
+    let (task, reason) = update_wait(state, service, slot)?;
     Some(format!(
         "The update of {} waits: {reason}.",
         replica_name(state, task)
@@ -208,11 +197,4 @@ fn version_notes<T: Versioned>(state: &State, service: &Service) -> impl Iterato
     T::references(&service.spec.task_template)
         .filter(|(id, _)| successor::<T>(state, id).is_some())
         .map(|(_, name)| format!("The service uses an earlier version of {} {name}.", T::WORD))
-}
-
-fn replica_name(state: &State, task: &Task) -> String {
-    match state.node(&task.node_id).filter(|_| task.slot == 0) {
-        Some(node) => format!("{}.{}", task.service.name, node.display_name()),
-        None => format!("{}.{}", task.service.name, task.slot),
-    }
 }

@@ -46,13 +46,14 @@ pub mod secret_versions;
 pub mod server_names;
 pub mod stack_locks;
 pub mod standby;
+pub mod status;
 mod step;
 mod task;
 pub mod validate;
 pub mod volumes;
 
 pub use decision::{Decision, PROPOSAL_BYTES_MAX, PROPOSAL_WRITES_MAX};
-pub use explain::{explain, replicas};
+pub use explain::{explain, explain_at, replicas};
 pub use memory::Memory;
 pub use step::step;
 pub use task::{is_desired, is_over, is_wanted, waits_for};

@@ -34,5 +34,6 @@ pub use names::service_name;
 pub use placement::remembered_node;
 pub use plan::{Action, Plan, Step, plan};
 pub use reader::{Finding, Findings, UNKNOWN_KEY};
+pub use shoal_node_core_cluster::status;
 pub use stack::{Build, Content, ContentKind, Network, STACK_LABEL, Service, Stack, Target, waves};
 pub use translate::{FILE_BYTES_MAX, File, NOT_A_FILE, Sources, translate};

@@ -1,14 +1,19 @@
-//! Judges a rollout from repeated observations of its services and their up-to-date tasks.
+//! Follows a deploy through repeated observations. [`Progress`] judges each one; this adds the limits on time and crashes.
 
-use crate::replicas::{Replicas, has_attempt_limit, is_paused, replica_of, update_state, wanted};
+use crate::replicas::update_state;
 use crate::revision;
 use crate::stack::dependencies;
 use shoal_api_types::Timestamp;
 use shoal_api_types::labels::HTTP_HOST;
-use shoal_api_types::swarm::{DependencyState, Service, ServiceExplanation, ServiceSpec, Task};
-use shoal_node_core_host::task::{routed_port, shared_network, start};
+use shoal_api_types::swarm::{
+    DependencyState, ReplicaCode, RolloutState, Service, ServiceExplanation, ServiceSpec, Task,
+};
+use shoal_node_core_cluster::status::text::{self, Cause};
+use shoal_node_core_cluster::status::{Progress, Replica, has_attempt_limit, is_blocked};
+use shoal_node_core_host::task::shared_network;
 use shoal_node_core_schedule::cron;
 use shoal_node_core_schedule::depends::{self, Condition};
+use shoal_raft_objects::{self as stored, NodeId, TaskId, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -22,6 +27,8 @@ const WARM_UP: Duration = Duration::from_secs(60);
 const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// Services and tasks are read at different moments, so a failure counts once it has lasted this long.
 const CONFIRMATION: Duration = Duration::from_millis(500);
+/// An update that has had no task under way for this long may wait for something that only the managers know.
+const IDLE_TIME: Duration = Duration::from_secs(2);
 const SUPERSEDED: &str = "another command replaced this deploy's version";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,16 +75,18 @@ pub struct Watched {
     /// The deploy's label on the spec, if another one counts as a failure.
     revision: Option<String>,
     /// The reason for each task that failed during the deploy, oldest first. None for an earlier failure.
-    failures: Option<Vec<(String, Option<String>)>>,
+    failures: Option<Vec<(TaskId, Option<String>)>>,
     /// The ids of the running tasks, and since when they are the same.
-    running: (BTreeSet<String>, Duration),
+    running: (BTreeSet<TaskId>, Duration),
     /// Tasks that ended before their crashes began to count.
-    excused: Option<BTreeSet<String>>,
-    crashed: BTreeMap<(i64, String), BTreeSet<String>>,
+    excused: Option<BTreeSet<TaskId>>,
+    crashed: BTreeMap<(u64, Option<NodeId>), BTreeSet<TaskId>>,
     /// Tasks that had ended at the first observation.
-    earlier: Option<BTreeSet<String>>,
+    earlier: Option<BTreeSet<TaskId>>,
     pending_since: Option<Duration>,
     failing_since: Option<Duration>,
+    idle_since: Option<Duration>,
+    is_stalled: bool,
 }
 
 /// Updates the state of each service. A failure is final.
@@ -127,6 +136,8 @@ impl Watched {
             earlier: None,
             pending_since: None,
             failing_since: None,
+            idle_since: None,
+            is_stalled: false,
         }
     }
 
@@ -158,114 +169,103 @@ impl Watched {
             && !update_state(service).starts_with("rollback")
     }
 
-    fn note_failures(&mut self, service: &Service, replicas: &Replicas<'_>) {
+    fn note_failures(&mut self, service: &Service, replicas: &Progress) {
         let is_first = self.failures.is_none();
         let failures = self.failures.get_or_insert_default();
         for task in &replicas.ended {
             if failures.iter().all(|(id, _)| *id != task.id) {
-                let is_earlier =
-                    is_first && (!self.written || task.meta.created_at < service.meta.updated_at);
+                let is_earlier = is_first && (!self.written || predates(task, service));
                 failures.push((task.id.clone(), (!is_earlier).then(|| why_ended(task).into())));
             }
         }
     }
 
     pub fn needs_explanation(&self, service: &Service) -> bool {
-        service.spec.name == self.name && !self.state.is_final() && !dependencies(&service.spec).is_empty()
+        service.spec.name == self.name
+            && !self.state.is_final()
+            && (self.is_stalled || !dependencies(&service.spec).is_empty())
     }
 
     fn judge(&mut self, service: &Service, seen: &Observation, excuse: bool) -> (State, String) {
         if let Some(schedule) = service.spec.labels.get(cron::LABEL) {
             return (State::Ready, format!("scheduled: {schedule}"));
         }
-        let message = service
-            .update_status
-            .as_ref()
-            .map_or("", |status| &status.message);
+        let replicas = Progress::of_listing(service, &seen.tasks);
+        let rollout = &replicas.rollout;
         // The update of an interrupted deploy may still fail.
-        self.written |= update_state(service) == "updating";
-        match update_state(service) {
-            _ if is_paused(service) => return (State::Failed, message.into()),
-            "rollback_completed" if self.written => {
-                return (
-                    State::Failed,
-                    format!(
-                        "the update was rolled back{}",
-                        message.trim_start_matches("rollback completed")
-                    ),
-                );
+        self.written |= rollout.state == RolloutState::Updating;
+        match rollout.state {
+            RolloutState::Paused | RolloutState::RollbackPaused => {
+                return (State::Failed, rollout.reason.clone());
             }
-            "rollback_started" if self.written => return (State::Crashing, "rolling back".into()),
+            RolloutState::RollingBack if self.written => return (State::Crashing, "rolling back".into()),
+            _ if rollout.rolled_back && self.written => {
+                let status = service.update_status.as_ref();
+                let cause = status.map_or("", |status| text::rollback_cause(&status.message));
+                return (State::Failed, format!("the update was rolled back{cause}"));
+            }
             _ => {}
         }
-        let updating = matches!(update_state(service), "updating" | "rollback_started");
-        let replicas = Replicas::of(service, &seen.tasks);
+        let updating = matches!(rollout.state, RolloutState::Updating | RolloutState::RollingBack);
+        let is_done = matches!(rollout.state, RolloutState::Converged | RolloutState::Exited);
+        let (done, wanted) = (rollout.running + rollout.completed, rollout.wanted);
         self.note_failures(service, &replicas);
         let crashes = self.count_crashes(&replicas, excuse);
+        let stable = self.is_stable(service, &replicas, seen);
+        let starting = || replicas.starting.iter();
+        let unreachable = starting().find(|replica| replica.code == ReplicaCode::PortUnreachable);
         let overdue = self
             .never_healthy(&replicas)
-            .or_else(|| unreachable_port(&replicas));
-        let stable = self.is_stable(service, &replicas, seen);
-        let unplaced = replicas
-            .starting
-            .iter()
-            .find(|task| task.status.state == "pending" && !task.status.err.is_empty());
-        let pending_for = lasted(
-            &mut self.pending_since,
-            unplaced.is_some()
-                && !updating
-                && replicas
-                    .starting
-                    .iter()
-                    .all(|task| task.status.state == "pending"),
-            seen.elapsed,
-        );
-        let (done, wanted) = (
-            (replicas.running.len() + replicas.completed) as u64,
-            wanted(service),
-        );
-        let goal = if service.spec.mode.is_job() || replicas.completed > 0 {
+            .or(unreachable.map(|replica| replica.task.status.err.clone()));
+        let is_pending = |replica: &Replica| replica.task.status.state == TaskState::Pending;
+        let unplaced = starting().find(|replica| is_pending(replica) && replica.code == ReplicaCode::Pending);
+        let unplaced = unplaced.map(|replica| text::pending_details(&replica.task));
+        let is_stuck = unplaced.is_some() && !updating && starting().all(is_pending);
+        let pending_for = lasted(&mut self.pending_since, is_stuck, seen.elapsed);
+        let is_idle = updating && done < wanted && replicas.starting.is_empty();
+        self.is_stalled = lasted(&mut self.idle_since, is_idle, seen.elapsed) >= IDLE_TIME;
+        let goal = if service.spec.mode.is_job() || rollout.completed > 0 {
             "completed"
         } else {
             "running"
         };
         let count = format!("{}/{wanted} {goal}", done.min(wanted));
-        let last_end = replicas
-            .ended
-            .iter()
-            .max_by_key(|task| task.status.timestamp)
-            .map(|task| why_ended(task));
-        match (unplaced, last_end) {
-            (_, Some(why)) if replicas.exhausted && !updating => (State::Failed, format!("failed: {why}")),
-            _ if done >= wanted && stable && !updating => (State::Ready, count),
-            _ if done >= wanted => (State::Starting, format!("{count}, monitoring")),
+        let last_end = replicas.ended.iter().max_by_key(|task| task.status.timestamp);
+        match (unplaced, last_end.map(|task| why_ended(task))) {
+            (_, Some(why)) if rollout.failed > 0 && !updating => (State::Failed, format!("failed: {why}")),
+            _ if is_done && stable => (State::Ready, count),
+            _ if is_done || (updating && done >= wanted) => (State::Starting, format!("{count}, monitoring")),
             _ if !updating && overdue.is_some() => (State::Failed, overdue.unwrap_or_default()),
             (_, Some(why)) if crashes >= CRASHES_MAX && !updating && !may_recover(service, seen.elapsed) => {
                 (State::Failed, format!("keeps restarting: {why}"))
             }
-            (Some(task), _) if pending_for >= PENDING_TIMEOUT => (State::Failed, why_pending(task)),
-            (Some(task), _) => (State::Starting, format!("{count}: {}", why_pending(task))),
+            (Some(why), _) if pending_for >= PENDING_TIMEOUT => (State::Failed, why),
+            (Some(why), _) => (State::Starting, format!("{count}: {why}")),
             (_, Some(why)) => (State::Crashing, format!("{count}: {why}")),
-            _ => match replicas.starting.first() {
-                Some(task) => (State::Starting, format!("{count}, {}", activity(service, task))),
-                None => (State::Starting, count),
+            _ => match (replicas.starting.first(), blockage(service, seen)) {
+                (Some(replica), _) => (
+                    State::Starting,
+                    format!("{count}, {}", activity(service, replica)),
+                ),
+                (None, Some(why)) => (State::Starting, format!("{count}: {why}")),
+                (None, None) => (State::Starting, count),
             },
         }
     }
 
     /// The error of a task that has used up its progress deadline during this deploy. Its successors would each take as long.
-    fn never_healthy(&mut self, replicas: &Replicas<'_>) -> Option<String> {
-        let mut ended = replicas.ended.iter().copied();
+    fn never_healthy(&mut self, replicas: &Progress) -> Option<String> {
+        let mut ended = replicas.ended.iter();
         let earlier = self
             .earlier
             .get_or_insert_with(|| ended.clone().map(|task| task.id.clone()).collect());
         ended
-            .find(|task| task.status.err.starts_with(start::NEVER_HEALTHY) && !earlier.contains(&task.id))
+            .find(|task| text::cause(&task.status.err) == Cause::NeverHealthy && !earlier.contains(&task.id))
             .map(|task| task.status.err.clone())
     }
 
     /// Returns the most crashes of one replica. They are remembered, because the cluster keeps few ended tasks.
-    fn count_crashes(&mut self, replicas: &Replicas<'_>, excuse: bool) -> usize {
+    fn count_crashes(&mut self, replicas: &Progress, excuse: bool) -> usize {
         let excuse = excuse || self.excused.is_none();
         let excused = self.excused.get_or_insert_default();
         for task in &replicas.ended {
@@ -273,7 +273,7 @@ impl Watched {
                 excused.insert(task.id.clone());
             } else if !excused.contains(&task.id) {
                 self.crashed
-                    .entry(replica_of(task))
+                    .entry((task.slot, (task.slot == 0).then(|| task.node_id.clone())))
                     .or_default()
                     .insert(task.id.clone());
             }
@@ -282,7 +282,7 @@ impl Watched {
     }
 
     /// Whether the running tasks have outlived the monitor time. The client's clock is trusted only for tasks of earlier deploys.
-    fn is_stable(&mut self, service: &Service, replicas: &Replicas<'_>, seen: &Observation) -> bool {
+    fn is_stable(&mut self, service: &Service, replicas: &Progress, seen: &Observation) -> bool {
         let nanos = service
             .spec
             .update_config
@@ -294,28 +294,36 @@ impl Watched {
         if self.running.0 != ids {
             self.running = (ids, seen.elapsed);
         }
-        let is_old = |task: &&Task| {
-            (!self.written || task.meta.created_at < service.meta.updated_at)
-                && seen.now.unix_nanos() - task.status.timestamp.unix_nanos() >= monitor.as_nanos() as i128
+        let is_old = |task: &stored::Task| {
+            (!self.written || predates(task, service))
+                && seen.now.unix_nanos() - i128::from(task.status.timestamp.0) >= monitor.as_nanos() as i128
         };
         // A new global service wants no task until the leader has looked at it.
-        let undecided = self.written && service.spec.mode.global.is_some() && wanted(service) == 0;
+        let undecided = self.written && service.spec.mode.global.is_some() && replicas.rollout.wanted == 0;
         seen.elapsed.saturating_sub(self.running.1) >= monitor
-            || (!undecided && replicas.running.iter().all(is_old))
+            || (!undecided && replicas.running.iter().all(|task| is_old(task)))
     }
 }
 
-fn unreachable_port(replicas: &Replicas<'_>) -> Option<String> {
-    let mut errors = replicas.starting.iter().map(|task| &task.status.err);
-    errors
-        .find(|error| error.starts_with(routed_port::UNREACHABLE))
-        .cloned()
+/// Whether the task is older than the last write of the service.
+fn predates(task: &stored::Task, service: &Service) -> bool {
+    i128::from(task.meta.created_at.0) < service.meta.updated_at.unix_nanos()
+}
+
+/// What the managers name as the cause of a wait.
+fn blockage<'a>(service: &Service, seen: &'a Observation) -> Option<&'a str> {
+    let explanation = seen
+        .explanations
+        .iter()
+        .find(|one| one.name == service.spec.name)?;
+    let rollout = explanation.rollout.as_ref()?;
+    is_blocked(rollout.code?).then_some(rollout.reason.as_str())
 }
 
 /// Whether to keep waiting for a service that crashes: its restart policy will end that, or a dependency may not be listening yet.
 fn may_recover(service: &Service, elapsed: Duration) -> bool {
     let policy = service.spec.task_template.restart_policy.as_ref();
-    let will_end = has_attempt_limit(service) && policy.is_none_or(|policy| policy.window.is_none());
+    let will_end = has_attempt_limit(&service.spec) && policy.is_none_or(|policy| policy.window.is_none());
     let unchecked = depends::of(&service.spec)
         .iter()
         .flatten()
@@ -368,38 +376,27 @@ fn lasted(since: &mut Option<Duration>, condition: bool, now: Duration) -> Durat
     now.saturating_sub(since.unwrap_or(now))
 }
 
-/// The error is Docker's summary. The message names the nodes, and what is missing there.
-fn why_pending(task: &Task) -> String {
-    let details = task.status.message.strip_prefix("pending task scheduling (");
-    match details.and_then(|details| details.strip_suffix(')')) {
-        Some(details) if !task.status.err.contains(details) => format!("{}: {details}", task.status.err),
-        _ => task.status.err.clone(),
-    }
-}
-
-fn activity<'a>(service: &Service, task: &'a Task) -> &'a str {
-    let check = task
-        .spec
-        .container_spec
-        .as_ref()
-        .and_then(|container| container.healthcheck.as_ref());
-    match task.status.state.as_str() {
+fn activity<'a>(service: &Service, Replica { task, code, .. }: &'a Replica) -> &'a str {
+    let container = task.spec.container_spec.as_ref();
+    match code {
         _ if !task.status.err.is_empty() => &task.status.err,
-        "ready" if task.desired_state == "ready" => "waiting for its predecessor to stop",
-        "starting" if check.is_some() => "starting, not healthy yet",
-        "starting" if service.spec.labels.contains_key(HTTP_HOST) => {
+        ReplicaCode::Queued => "waiting for its predecessor to stop",
+        ReplicaCode::Starting if container.is_some_and(|container| container.healthcheck.is_some()) => {
+            "starting, not healthy yet"
+        }
+        ReplicaCode::Starting if service.spec.labels.contains_key(HTTP_HOST) => {
             "starting, not ready on its HTTP port (shoal.http.port) yet"
         }
-        "preparing" => "preparing",
-        "running" => "running",
+        ReplicaCode::Preparing => "preparing",
+        ReplicaCode::Running => "running",
         _ => "starting",
     }
 }
 
-fn why_ended(task: &Task) -> &str {
-    match task.status.state.as_str() {
-        "complete" => "exited with status 0 (set restart: \"no\" to run it once)",
-        state if task.status.err.is_empty() => state,
+fn why_ended(task: &stored::Task) -> &str {
+    match task.status.state {
+        TaskState::Complete => "exited with status 0 (set restart: \"no\" to run it once)",
+        state if task.status.err.is_empty() => state.name(),
         _ => &task.status.err,
     }
 }

@@ -3,12 +3,13 @@
 use crate::codes::*;
 use shoal_api_types::problems::{Problem, ProblemKind};
 use shoal_api_types::sizes::binary_size;
+use shoal_node_core_cluster::status::recovery_time;
+use shoal_node_core_cluster::status::text::start_failure;
 use shoal_node_core_host::health::{Health, Status};
-use shoal_node_core_host::lifecycle::{CrashCause, Crashes, Phase, Policy, State};
+use shoal_node_core_host::lifecycle::{CrashCause, Phase, Policy, State};
 use shoal_raft_objects::Time;
 use std::time::Duration;
 
-const RECOVERY_MIN: Duration = Duration::from_secs(60);
 /// The status after Ctrl-C.
 const INTERRUPTED: i32 = 130;
 /// The statuses after SIGKILL and SIGTERM, which a shutdown leaves too.
@@ -144,14 +145,6 @@ impl Container<'_> {
     }
 }
 
-/// How long a process must run to end a crash loop whose last run took `ran`. A slow loop must not recover between failures.
-pub(crate) fn recovery_time(ran: Duration) -> Duration {
-    match ran < Crashes::WINDOW {
-        true => (ran * 2).clamp(RECOVERY_MIN, Crashes::WINDOW),
-        false => RECOVERY_MIN,
-    }
-}
-
 pub(crate) fn exited(code: i32) -> String {
     format!("exited with code {code}")
 }
@@ -165,25 +158,4 @@ pub(crate) fn out_of_memory(limit: i64) -> Problem {
         1.. => format!("killed at its memory limit of {}", binary_size(limit as f64)),
         _ => "killed because the node ran out of memory".into(),
     })
-}
-
-/// Names the kind of an error without quoting it.
-pub(crate) fn start_failure(error: &str) -> &'static str {
-    const KINDS: [(&str, &str); 9] = [
-        ("no space left", "the disk is full"),
-        ("no such image", "its image is unavailable"),
-        ("pull access denied", "its image is unavailable"),
-        ("port is already allocated", "one of its ports is in use"),
-        (
-            "address already in use",
-            "one of its ports or addresses is in use",
-        ),
-        ("exec: ", "its command cannot be executed"),
-        ("mount", "one of its mounts failed"),
-        ("plugin", "a plugin failed"),
-        ("image", "its image cannot be used"),
-    ];
-    let error = error.to_lowercase();
-    let found = KINDS.iter().find(|(words, _)| error.contains(words));
-    found.map_or("it could not be started", |(_, reason)| reason)
 }

@@ -1,12 +1,13 @@
 //! The problems of a service: one for its update, one for its replicas or runs.
 
 use crate::codes::*;
-use crate::containers::{exited, gave_up, start_failure};
+use crate::containers::{exited, gave_up};
 use crate::replicas::Context;
 use shoal_api_types::problems::{Problem, ProblemKind, Severity};
 use shoal_api_types::swarm::{DependencyState, ModeKind, RunState};
 use shoal_node_core_access::stack_of;
 use shoal_node_core_cluster::orchestrator::{Slot, depends, runs};
+use shoal_node_core_cluster::status::text::{self, Cause, start_failure};
 use shoal_node_core_cluster::{is_wanted, node_loss, replicas};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, TaskState, labels};
@@ -97,7 +98,7 @@ impl Context<'_> {
     fn worst_replica(&self, service: &Service, slots: &[Slot]) -> Option<Problem> {
         let troubled: Vec<_> = slots
             .iter()
-            .filter_map(|slot| Some((slot, self.replica(slot)?)))
+            .filter_map(|slot| Some((slot, self.replica(service, slot)?)))
             .collect();
         let count = troubled.len();
         let rank = |found: &Problem| (found.severity, found.code == RESTARTING.0);
@@ -124,7 +125,7 @@ impl Context<'_> {
             .rfind(|run| !matches!(run.state, RunState::Running | RunState::Replaced))?;
         let cause = match (run.state, run.exit_code) {
             (RunState::TimedOut, _) => "timed out".to_owned(),
-            (RunState::Failed, Some(code)) if run.error.starts_with("task: ") => exited(code),
+            (RunState::Failed, Some(code)) if text::cause(&run.error) == Cause::Exit => exited(code),
             (RunState::Failed, Some(_)) => format!("failed: {}", start_failure(&run.error)),
             (RunState::Failed, None) => "did not complete".to_owned(),
             _ => return None,

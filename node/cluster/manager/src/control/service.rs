@@ -15,7 +15,7 @@ use shoal_api_types::{Filters, Slice};
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::standby::layout;
 use shoal_node_core_cluster::{
-    allocator, closed_ports, defaults, explain, node_loss, secret_versions, validate, volumes,
+    allocator, closed_ports, defaults, explain_at, node_loss, secret_versions, validate, volumes,
 };
 use shoal_node_core_ingress as ingress;
 use shoal_raft_consensus::State;
@@ -163,7 +163,7 @@ impl Services for Control {
             backups: super::backups::of_service(&state, &service.spec.name, now.wall),
             standbys: shoal_node_core_cluster::standby::statuses(&state, Some(&service.id), now),
             routes: ingress::status::routes(&state, &service, now.wall),
-            ..explain(&state, &service)
+            ..explain_at(&state, &service, now.clock)
         })
     }
 

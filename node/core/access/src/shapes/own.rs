@@ -28,8 +28,11 @@ pub(crate) static EXPLANATION: Shape = Fields(&[
     ("Rebalance", &Fields(&[("State", &Text), ("Message", &Message)])),
     ("ResolvedImage", &RESOLVED_IMAGE),
     (
-        "Waiting Failed",
-        &Fields(&[("Name TaskID State", &Text), ("Reason LastError", &Message)]),
+        "Replicas Waiting Failed Rollout",
+        &Fields(&[
+            ("Name TaskID State Phase Code Remedy", &Text),
+            ("Reason LastError", &Message),
+        ]),
     ),
     (
         "Moves",

@@ -23,6 +23,7 @@ pub(crate) use fleet::{load_of, load_without};
 use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::replacement::{self, is_serving, order};
+use crate::status::text::NO_NODE;
 use crate::task::{PENDING, is_lost, is_wanted};
 use crate::volumes;
 use crate::{data, moves, node_loss, standby};
@@ -414,7 +415,7 @@ impl Reasons {
             _ => format!("{text} ({detail})"),
         };
         Self {
-            err: with("no suitable node", summary),
+            err: with(NO_NODE, summary),
             message: with(PENDING, by_node),
         }
     }

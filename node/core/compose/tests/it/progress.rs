@@ -1,10 +1,16 @@
 use crate::{cluster, deploy};
 use serde_json::{from_value, json};
+use shoal_api_types::swarm::{ReplicaCode, Rollout, RolloutState, ServiceExplanation};
 use shoal_node_core_compose::progress::{Observation, State, Watched, observe};
+use shoal_node_core_compose::status::Progress;
 use std::time::Duration;
 
 /// The state of a service that was just written, after one observation each second. Each has its tasks' states, oldest first.
 fn after(keys: &str, update: &str, seconds: &[&str]) -> State {
+    watch(keys, update, seconds).0.state
+}
+
+fn watch(keys: &str, update: &str, seconds: &[&str]) -> (Watched, Observation) {
     let mut cluster = cluster();
     deploy(&mut cluster, &format!("a: {{image: i, {keys}}}"), 1);
     cluster.services[0].update_status = from_value(json!({"State": update})).unwrap();
@@ -22,11 +28,12 @@ fn after(keys: &str, update: &str, seconds: &[&str]) -> State {
             };
             json!({"ID": id.to_string(), "ServiceID": "p_a", "Slot": 1, "DesiredState": desired, "Status": {"State": state, "Err": "why"}})
         };
-        seen.tasks = from_value(states.split(' ').enumerate().map(task).collect()).unwrap();
+        seen.tasks = from_value(states.split_whitespace().enumerate().map(task).collect()).unwrap();
         observe(&mut watched, &seen);
         seen.elapsed += Duration::from_secs(1);
     }
-    watched[0].state
+    let [watched] = watched;
+    (watched, seen)
 }
 
 #[test]
@@ -55,4 +62,64 @@ fn no_failure_is_waited_for_without_end() {
     assert_eq!(after("", "", &["pending"; 62]), State::Failed);
     assert_eq!(after("restart: 'no'", "", &["failed"; 2]), State::Failed);
     assert_eq!(after("restart: 'no'", "", &["complete"]), State::Ready);
+}
+
+#[test]
+fn a_deploy_follows_the_rollouts_verdict() {
+    for (keys, update, tasks, verdict, state) in [
+        ("", "", "running", RolloutState::Converged, State::Ready),
+        ("", "", "preparing", RolloutState::Progressing, State::Starting),
+        ("", "updating", "running", RolloutState::Updating, State::Starting),
+        ("", "paused", "running", RolloutState::Paused, State::Failed),
+        (
+            "",
+            "rollback_paused",
+            "",
+            RolloutState::RollbackPaused,
+            State::Failed,
+        ),
+        (
+            "",
+            "rollback_started",
+            "",
+            RolloutState::RollingBack,
+            State::Crashing,
+        ),
+        ("restart: 'no'", "", "failed", RolloutState::Failed, State::Failed),
+        (
+            "restart: 'no'",
+            "",
+            "complete",
+            RolloutState::Exited,
+            State::Ready,
+        ),
+    ] {
+        let (watched, seen) = watch(keys, update, &[tasks; 6]);
+        let rollout = Progress::of_listing(&seen.services[0], &seen.tasks).rollout;
+        assert_eq!(
+            (rollout.state, watched.state),
+            (verdict, state),
+            "{update} {tasks}"
+        );
+    }
+}
+
+#[test]
+fn an_idle_update_shows_what_holds_it() {
+    let (early, seen) = watch("", "updating", &[""]);
+    assert!(!early.needs_explanation(&seen.services[0]));
+    let (late, mut seen) = watch("", "updating", &[""; 3]);
+    assert!(late.needs_explanation(&seen.services[0]));
+    seen.explanations.push(ServiceExplanation {
+        name: "p_a".into(),
+        rollout: Some(Rollout {
+            code: Some(ReplicaCode::Held),
+            reason: "node n is down".into(),
+            ..Rollout::default()
+        }),
+        ..ServiceExplanation::default()
+    });
+    let mut watched = [late];
+    observe(&mut watched, &seen);
+    assert_eq!(watched[0].text, "0/1 running: node n is down");
 }

@@ -8,20 +8,20 @@ use shoal_raft_objects::{Node, NodeId, NodeState, Object, Proposal, Service, Tas
 use shoal_raft_store::State;
 use std::time::Duration;
 
-const EXIT: &str = "task: non-zero exit (1)";
+pub(super) const EXIT: &str = "task: non-zero exit (1)";
 
 /// A node, and a service with one slot whose tasks follow each other every 20 s.
 #[derive(Default)]
-struct Scene {
-    node: Node,
-    service: Service,
-    tasks: Vec<Task>,
+pub(super) struct Scene {
+    pub node: Node,
+    pub service: Service,
+    pub tasks: Vec<Task>,
     report: NodeReport,
     voters: Vec<(NodeId, bool)>,
 }
 
 impl Scene {
-    fn new(history: &[(TaskState, &str)]) -> Self {
+    pub fn new(history: &[(TaskState, &str)]) -> Self {
         let mut scene = Self::default();
         (scene.node.id, scene.node.status.state, scene.service.id) =
             ("n".into(), NodeState::Ready, "s".into());
@@ -46,8 +46,7 @@ impl Scene {
         scene
     }
 
-    /// The codes, this many seconds after the last change.
-    fn codes(&self, seconds: u64) -> String {
+    pub fn state(&self) -> State {
         let objects = [Object::from(self.node.clone()), self.service.clone().into()];
         let (mut state, mut at) = (State::default(), Time::ZERO);
         for (index, object) in (1..).zip(
@@ -65,6 +64,12 @@ impl Scene {
                 },
             );
         }
+        state
+    }
+
+    /// The codes, this many seconds after the last change.
+    pub fn codes(&self, seconds: u64) -> String {
+        let state = self.state();
         let found = list(&Input {
             cluster: ClusterView::Manager {
                 state: &state,
@@ -74,7 +79,7 @@ impl Scene {
             nodes: &[("n".into(), "node".into(), Response::Report(self.report.clone()))],
             webhooks: &[],
             backups: None,
-            now: at.after(Duration::from_secs(seconds)).into(),
+            now: state.clock().after(Duration::from_secs(seconds)).into(),
         });
         assert!(
             found

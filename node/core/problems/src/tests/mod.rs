@@ -3,3 +3,4 @@ mod containers;
 mod copies;
 mod ingress;
 mod notifications;
+mod status;
