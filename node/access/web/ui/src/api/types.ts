@@ -108,7 +108,15 @@ export interface Task extends Stored {
   JobIteration?: { Index?: number };
 }
 
+export interface ReplicaStatus {
+  TaskID: string;
+  Code: string;
+  Reason: string;
+  Remedy: string;
+}
+
 export interface Explanation {
+  Replicas?: ReplicaStatus[];
   ResolvedImage?: Maybe<ResolvedImage[]>;
   Nodes?: Maybe<NodeVerdict[]>;
   Notes?: Maybe<string[]>;

@@ -7,7 +7,7 @@ import { TASK_LABEL } from "./containers";
 import { total } from "./history";
 import { portLinks } from "./ports";
 import { findUsage, imageRows, isUnused, volumeRows } from "./resources";
-import { imageName } from "./services";
+import { imageName, withStatuses } from "./services";
 import { startOrder, subjectOf } from "./subjects";
 
 const NOW = Date.parse("2026-01-01T12:00:00Z");
@@ -106,6 +106,20 @@ test("a service keeps its view until its tasks or the nodes change", () => {
   assert.equal(build(lists, first).services[0], first.services[0]);
   assert.equal(build({ ...lists, nodes: [node("a", "down")] }, first).services[0]?.slots[0]?.health.label, "Lost");
   assert.equal(build({ ...lists, tasks: [] }, first).services[0]?.running, 0);
+});
+
+test("a replica shows the status that the daemon has for its present task", () => {
+  const [view] = build({ services: [service(2)], tasks: [task(1, "running", 9), task(2, "running", 9)] }).services;
+  assert.ok(view);
+  const held = (TaskID: string) => ({ TaskID, Code: "held", Reason: "why", Remedy: "how" });
+  const { slots } = withStatuses(view, [held("t1-9"), held("t2-99")]);
+  assert.deepEqual(
+    slots.map(({ health, status }) => [health.label, status?.Remedy]),
+    [
+      ["Held", "how"],
+      ["Running", undefined],
+    ],
+  );
 });
 
 test("stopped and held services, and slots that were scaled away", () => {

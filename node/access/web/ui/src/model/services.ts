@@ -1,7 +1,7 @@
 // A service's slots and its progress, derived from its tasks. The daemon decides whether it has a problem.
-import type { Problem, Service, Task, TaskSpec } from "../api/types";
+import type { Problem, ReplicaStatus, Service, Task, TaskSpec } from "../api/types";
 import { capitalize, shortImage } from "./format";
-import { groupBy, type Health, healthOf } from "./health";
+import { groupBy, type Health, healthOf, type Tone } from "./health";
 
 export const STACK_LABEL = "com.docker.stack.namespace";
 
@@ -18,6 +18,8 @@ export interface Slot {
   /** The task that serves, which during an update may be an older one. */
   running?: Task;
   health: Health;
+  /** Set if the daemon has something to report. */
+  status?: ReplicaStatus;
 }
 
 export interface ServiceView {
@@ -151,6 +153,35 @@ export function buildService(service: Service, tasks: Task[], context: Context):
     desired: service.Stopped ? 0 : (Mode.Replicated?.Replicas ?? Mode.ReplicatedJob?.TotalCompletions ?? slots.length),
   };
   return { ...view, health: serviceHealth(view, context) };
+}
+
+/** The codes that a task alone does not show, or that have a remedy. */
+const CODES: Record<string, [Tone, string]> = {
+  pending: ["warn", "Pending"],
+  "data-missing": ["bad", "Data missing"],
+  "slow-start": ["warn", "Slow to start"],
+  "port-unreachable": ["bad", "Port unreachable"],
+  restarting: ["warn", "Restarting"],
+  "crash-loop": ["bad", "Crash loop"],
+  "start-failed": ["bad", "Cannot start"],
+  "plugin-failed": ["bad", "Plugin failed"],
+  failed: ["bad", "Failed"],
+  lost: ["warn", "Lost"],
+  held: ["warn", "Held"],
+  "update-waiting": ["busy", "Update waits"],
+};
+
+/** Shows each replica as the daemon's `explain` judges it. A status of an earlier task is ignored. */
+export function withStatuses(view: ServiceView, statuses: ReplicaStatus[] = []): ServiceView {
+  const byTask = new Map(statuses.map((status) => [status.TaskID, status]));
+  const slots = view.slots.map((slot) => {
+    const status = byTask.get(slot.task.ID);
+    const shown = status && CODES[status.Code];
+    if (!status || !shown) return slot;
+    const [tone, label] = shown;
+    return { ...slot, status, health: { tone, label, reason: status.Reason, since: slot.health.since } };
+  });
+  return { ...view, slots };
 }
 
 /** Whether a view still holds: it has the same tasks, and no state that changes with time alone. */

@@ -13,7 +13,7 @@ import { type Column, Table } from "../components/Table";
 import { Urls } from "../components/Urls";
 import { bytes, capitalize, count, cpus, shortId } from "../model/format";
 import { to } from "../model/routes";
-import { deployTimes, isRollingOut, type ServiceView } from "../model/services";
+import { deployTimes, isRollingOut, type ServiceView, withStatuses } from "../model/services";
 import { cluster } from "../state/cluster";
 import { type Query, useHistory, useQuery } from "../state/query";
 import { stackCrumbs } from "./Stacks";
@@ -110,13 +110,13 @@ function ServicePage({ view }: { view: ServiceView }) {
     on: ({ Type, Actor }) => Type === "node" || Actor.ID === id || Actor.Attributes?.["service.id"] === id,
     everyMs,
   });
-  // No event of this service reports copied bytes, a skipped run, a backup, a certificate or the state of a dependency.
-  const { Held, Moves, Rebalance, Schedule, Backups, Standbys, Routes } = explanation.data ?? {};
+  // No event of this service reports copied bytes, a skipped run, a backup, a certificate, a recovery or the state of a dependency.
+  const { Held, Moves, Rebalance, Schedule, Backups, Standbys, Routes, Replicas } = explanation.data ?? {};
   const isChanging =
     Held || Rebalance?.State === "running" || Moves?.some(({ Phase }) => Phase !== "done" && Phase !== "failed");
   const interval = isChanging
     ? 1000
-    : Schedule || Backups?.length || Standbys?.length || Routes?.length
+    : Schedule || Backups?.length || Standbys?.length || Routes?.length || Replicas?.some(({ Reason }) => Reason)
       ? 10_000
       : undefined;
   useEffect(() => setEveryMs(interval), [interval]);
@@ -124,6 +124,7 @@ function ServicePage({ view }: { view: ServiceView }) {
     { service: id, points: view.desired > 100 ? 60 : 360 },
     view.desired > 100 ? 30_000 : 10_000,
   );
+  const judged = withStatuses(view, Replicas);
   const limits = service.Spec.TaskTemplate.Resources?.Limits;
   const isWaiting =
     view.slots.some((slot) => slot.health.label === "Pending") ||
@@ -152,9 +153,9 @@ function ServicePage({ view }: { view: ServiceView }) {
     <Page title={name} crumbs={stackCrumbs(view.stack)} health={health} subtitle={subtitle} actions={actions}>
       <Problems of={id} />
       {explanation.data && <Orchestration view={view} found={explanation.data} />}
-      {isRollingOut(view) && !explanation.data?.Held && <Rollout view={view} />}
+      {isRollingOut(view) && !explanation.data?.Held && <Rollout view={judged} />}
       {isWaiting && <Placement query={explanation} />}
-      <Slots view={view} />
+      <Slots view={judged} />
       <Urls routes={Routes} />
       <Copies backups={Backups} standbys={Standbys} />
       <Charts

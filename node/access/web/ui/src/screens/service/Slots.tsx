@@ -6,7 +6,7 @@ import { ImageName, NodeLink } from "../../components/cells";
 import { Icon } from "../../components/Icon";
 import { Card, Loaded } from "../../components/layout";
 import { type Line, LogParser } from "../../logs/parse";
-import { count, shortId } from "../../model/format";
+import { capitalize, count, shortId } from "../../model/format";
 import { isTrouble } from "../../model/health";
 import { to } from "../../model/routes";
 import {
@@ -99,7 +99,7 @@ function Tasks({ view, slot }: { view: ServiceView; slot: Slot }) {
 function SlotRow({ view, slot, startsOpen }: { view: ServiceView; slot: Slot; startsOpen: boolean }) {
   const [toggled, setToggled] = useState<boolean>();
   const open = toggled ?? startsOpen;
-  const { name, task, tasks, health } = slot;
+  const { name, task, tasks, health, status } = slot;
   const container = containerOf(task);
   return (
     <li>
@@ -130,6 +130,12 @@ function SlotRow({ view, slot, startsOpen }: { view: ServiceView; slot: Slot; st
           <Ago time={changedAt(task)} />
         </span>
       </div>
+      {status && (
+        <p class="footnote">
+          <Text>{capitalize(status.Reason)}</Text>
+          {status.Remedy && <Text class="mono">{`Try: ${status.Remedy}`}</Text>}
+        </p>
+      )}
       {open && <Tasks view={view} slot={slot} />}
     </li>
   );
