@@ -4,7 +4,7 @@ use super::cargo::cargo;
 use super::companions;
 use crate::constraint;
 use crate::data::Member;
-use crate::orchestrator::is_dirty;
+use crate::orchestrator::{is_dirty, update};
 use crate::task::{by_age, is_assigned, is_over, is_wanted};
 use crate::volumes::VolumeName;
 use shoal_raft_objects::service::ModeKind;
@@ -83,9 +83,14 @@ impl Replica {
                     && is_dirty(service, task, state.node(&task.node_id).map(|node| &**node))
             };
             if service.is_image_pending() || wanted.iter().any(is_outdated) {
+                let name = &service.spec.name;
                 return Some(match service.id == moving.service {
+                    _ if update::is_paused(service) => format!(
+                        "the update of {name} is paused: correct it with `shoal service update`, or run \
+                         `shoal service rollback {name}`, and then move again"
+                    ),
                     true => "the service is being updated".into(),
-                    false => format!("service {} is being updated", service.spec.name),
+                    false => format!("service {name} is being updated"),
                 });
             }
         }
