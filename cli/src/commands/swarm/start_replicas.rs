@@ -10,7 +10,8 @@ use shoal_api_client::{Body, query};
 
 const RISK: &str = "Without a manager, this node cannot know whether its data is still current. If a standby was promoted, a backup\n\
     was restored, the replica was replaced or this host is a clone, two instances will run: what is written here\n\
-    will not reach the live data, and files on shared storage can be corrupted.";
+    will not reach the live data, and files on shared storage can be corrupted.\n\
+    If the whole host was reverted to an earlier image, nothing on it shows that, and the replica starts on old data.";
 
 pub fn leaf() -> Leaf {
     Leaf {

@@ -2,17 +2,15 @@
 
 use crate::Jobs;
 use crate::error::{Result, blocking, failed};
-use shoal_api_types::backup::{BackupJob, FailureKind, JobError, JobReport};
+use shoal_api_types::backup::{BackupJob, JobReport};
+use shoal_node_core_backup::serials;
 
 impl Jobs {
     pub(crate) async fn check_not_reverted(&self, job: &BackupJob) -> Result<()> {
         let (table, mut required) = (self.engine.volumes.table().clone(), job.counts.clone());
         required.retain(|name, _| job.volumes.contains_key(name));
         let reverted = blocking(move || Ok(table.find_reverted(&required))).await?;
-        reverted.map_or(Ok(()), |name| {
-            let why = format!("volume {name} is older than its newest backup, as if its disk was reverted");
-            Err(JobError::new(FailureKind::Discontinued, why))
-        })
+        reverted.map_or(Ok(()), |name| Err(serials::reverted(&name)))
     }
 
     /// A saved snapshot is good even if it cannot be counted.

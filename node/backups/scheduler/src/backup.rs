@@ -363,7 +363,7 @@ impl Scheduler {
         Ok(dump_failure)
     }
 
-    async fn fail<T>(&self, source: &Source, error: JobError) -> Result<T> {
+    pub(crate) async fn fail<T>(&self, source: &Source, error: JobError) -> Result<T> {
         let error = explain_failure(source, error);
         self.update(source, is_same, |stored| {
             records::attempted(&mut stored.failure, Some(&error), now())

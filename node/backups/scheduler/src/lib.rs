@@ -22,6 +22,7 @@ mod protected;
 mod recover;
 mod repair;
 mod restore;
+mod reverts;
 mod schedule;
 mod series;
 mod store;

@@ -35,6 +35,7 @@ impl Scheduler {
                     () = self.keep_discovering() => {}
                     () = self.keep_checking_nodes() => {}
                     () = self.finish_requested().then(|()| pending::<()>()) => {}
+                    () = self.report_reverts().then(|()| pending::<()>()) => {}
                     () = self.keep_starting() => {}
                 }
             }

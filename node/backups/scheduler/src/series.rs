@@ -169,8 +169,7 @@ impl Scheduler {
             records::check_history(source, &all)?;
         }
         if let Some(unknown) = serials::unknown(source, &all).filter(|_| !reset) {
-            let names = records::contents(&source.subject).cloned().collect();
-            let found = self.query(source, Operation::Identify { names }).await;
+            let found = self.identify(source).await;
             let sources = self.stored_sources().await.map_err(of_store)?;
             if !found.is_some_and(|found| serials::is_data_ahead(source, &sources, &found)) {
                 return Err(serials::refusal(unknown));
@@ -196,6 +195,12 @@ impl Scheduler {
             Ok(())
         };
         self.swarm.change(&apply).await
+    }
+
+    /// The identities and counts of the source's data. `None` if its node does not respond.
+    pub(crate) async fn identify(&self, source: &Source) -> Option<JobReport> {
+        let names = records::contents(&source.subject).cloned().collect();
+        self.query(source, Operation::Identify { names }).await
     }
 
     /// Runs a job that needs no repository on the source's node.

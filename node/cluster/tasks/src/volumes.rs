@@ -179,7 +179,15 @@ pub async fn check_used(
     let names: Vec<String> = names.map(str::to_owned).collect();
     let held = runner.inventory.volumes.hold_existing(&names).await;
     let (_, Some(name)) = held.map_err(temporary)? else {
-        return Ok(());
+        let table = runner.inventory.volumes.table().clone();
+        let find = move || table.find_reverted(&table.remembered_counts(&names));
+        let reverted = tokio::task::spawn_blocking(find).await.map_err(temporary)?;
+        return reverted.map_or(Ok(()), |name| {
+            Err(TaskError::NodeFault(format!(
+                "{name} on this node is older than its newest backup, as if its disk was reverted: mount the current disk, or \
+                 bring a manager back and see `shoal status`"
+            )))
+        });
     };
     let (kind, restart) = match name.starts_with('/') {
         true => ("host path", ""),

@@ -4,7 +4,7 @@
 
 use crate::retention;
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{FailureKind, JobError, JobReport, Source, StoredSnapshot};
+use shoal_api_types::backup::{FailureKind, JobError, JobReport, Source, SourceKind, StoredSnapshot};
 
 const TAG: &str = "serial=";
 /// A backup that follows another within this time, in the same daemon, skips the comparison.
@@ -55,6 +55,28 @@ pub fn is_data_ahead(source: &Source, all: &[Source], found: &JobReport) -> bool
                     && known.all(|other| other.created_at != own.created_at || other.is_behind(own))
             })
         })
+}
+
+/// Whether the source has had no backup since the daemon `started`, which would have compared it.
+pub fn is_unchecked(source: &Source, started: Timestamp) -> bool {
+    source.active
+        && source.subject.kind != SourceKind::Cluster
+        && !source.awaits_restore
+        && source.last.as_ref().is_some_and(|last| last.time <= started)
+}
+
+/// Refuses data that is from before its newest recorded backup.
+pub fn check_counts(source: &Source, found: &JobReport) -> Result<(), JobError> {
+    let mut required = source.required_counts().into_iter();
+    match required.find(|(name, newest)| found.counts.get(name).is_some_and(|own| own.is_behind(newest))) {
+        Some((name, _)) => Err(reverted(&name)),
+        None => Ok(()),
+    }
+}
+
+pub fn reverted(name: &str) -> JobError {
+    let why = format!("volume {name} is older than its newest backup, as if its disk was reverted");
+    JobError::new(FailureKind::Discontinued, why)
 }
 
 pub fn refusal(unknown: &StoredSnapshot) -> JobError {

@@ -1,5 +1,6 @@
 //! The volumes of one data root.
 
+mod in_place;
 mod outside;
 mod renaming;
 mod staging;

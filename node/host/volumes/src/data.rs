@@ -5,6 +5,7 @@ use crate::browse;
 use crate::error::{Error, Result, blocking, io, rejected};
 use crate::locks::Hold;
 use crate::pipe::{self, produce};
+use crate::versions::FIXTURES;
 use async_trait::async_trait;
 use shoal_api_backend::{BoxStream, Bytes, Class, VolumeData};
 use shoal_api_types::files::Directory;
@@ -117,8 +118,13 @@ impl VolumeTable {
     }
 
     pub(super) fn has_files(&self, name: &str) -> Result<bool> {
-        let entries = std::fs::read_dir(self.path(name));
-        Ok(entries.map_err(io("list volume", name))?.next().is_some())
+        for entry in std::fs::read_dir(self.path(name)).map_err(io("list volume", name))? {
+            let is_fixture = entry.is_ok_and(|entry| FIXTURES.iter().any(|own| entry.file_name() == *own));
+            if !is_fixture || !self.has_own_disk(name) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(super) fn check_complete(&self, name: &str) -> Result<()> {

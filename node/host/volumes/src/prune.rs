@@ -2,6 +2,7 @@
 
 use crate::api::Volumes;
 use crate::error::{Error, Result, blocking};
+use crate::host_paths::mount_table;
 use crate::table::{ANONYMOUS, VolumeTable};
 use async_trait::async_trait;
 use shoal_api_types::Filters;
@@ -71,6 +72,15 @@ impl Volumes {
             let wanted = plain && (all || volume.labels.contains_key(ANONYMOUS));
             wanted && !excluded && filters.matches_labels("label", label) && self.is_unused(&volume.name)
         });
+        let table = self.table.clone();
+        let mut candidates = blocking(move || {
+            let (restored, mounts) = (table.recently_restored()?, mount_table().unwrap_or_default());
+            candidates.retain(|volume| {
+                !restored.contains(&volume.name) && !table.has_own_disk_in(&volume.name, &mounts)
+            });
+            Ok(candidates)
+        })
+        .await?;
         let needed = self.needed_by_services(&candidates).await;
         candidates.retain(|volume| !needed.contains(&volume.name));
         Ok((candidates, needed))
@@ -85,9 +95,10 @@ impl Volumes {
             let bytes = blocking(move || Ok(driver.usage(&name).unwrap_or(0)))
                 .await
                 .unwrap_or(0);
-            if self.is_unused(&volume.name) && self.table.remove_unused(&volume.name, "").await.is_ok() {
+            let removal = self.table.remove_unchanged(&volume.name, "", Some(&volume));
+            if self.is_unused(&volume.name) && removal.await.is_ok() {
                 space_reclaimed += bytes;
-                deleted.push(volume.name);
+                deleted.push(volume.name.clone());
             }
         }
         self.table.pruned(space_reclaimed);

@@ -2,7 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::table::{Volume, VolumeTable, error};
-use crate::versions::Wanted;
+use crate::versions::{Restoring, Wanted};
 use shoal_api_backend::Class;
 use shoal_api_types::backup::Replace;
 use shoal_node_drivers_volumes::Staged;
@@ -27,8 +27,7 @@ impl VolumeTable {
 
     /// Publishes all or none, also after a crash. What they replace is kept for some days. Blocks.
     pub fn publish_all(&self, volumes: Vec<(Staged, Labels)>, replace: bool) -> Result<()> {
-        let restoring = self.restoring(None)?;
-        let publish = || {
+        self.restore_at_once(|restoring| {
             for (staged, labels) in volumes {
                 self.check_not_pending(staged.name())?;
                 let wanted = Wanted {
@@ -39,10 +38,17 @@ impl VolumeTable {
                 };
                 restoring.add_staged(wanted, &staged.path())?;
             }
-            restoring.lock(Vec::new())?;
-            restoring.switch()
-        };
-        publish().and(restoring.settle()).and(restoring.close())
+            Ok(())
+        })
+    }
+
+    /// Makes the copies that `fill` adds live. Blocks.
+    pub(crate) fn restore_at_once(&self, fill: impl FnOnce(&Restoring) -> Result<()>) -> Result<()> {
+        let restoring = self.restoring(None)?;
+        let switched = fill(&restoring)
+            .and_then(|()| restoring.lock(Vec::new()))
+            .and_then(|()| restoring.switch());
+        switched.and(restoring.settle()).and(restoring.close())
     }
 
     /// Returns the volume that a restore would replace, or refuses.

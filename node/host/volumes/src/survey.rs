@@ -127,7 +127,10 @@ impl Volumes {
         };
         let (table, name) = (self.table.clone(), name.to_owned());
         let accept = move || match folder {
-            Some(folder) => table.accept_folder(&name, &folder),
+            Some(folder) => {
+                table.remember_count(&name, None);
+                table.accept_folder(&name, &folder)
+            }
             None => table.accept(&name),
         };
         // The traces log their own failures.

@@ -268,6 +268,16 @@ impl VolumeTable {
 
     /// Removes it unless somebody other than `except` uses it.
     pub async fn remove_unused(&self, name: &str, except: &str) -> Result<()> {
+        self.remove_unchanged(name, except, None).await
+    }
+
+    /// With `selected`, refuses a volume that a restore, move or promotion has put in the place of that one.
+    pub(super) async fn remove_unchanged(
+        &self,
+        name: &str,
+        except: &str,
+        selected: Option<&shoal_node_drivers_volumes::Volume>,
+    ) -> Result<()> {
         let users = || {
             let mut users = self.users_of(name, except);
             for id in self.binders_of(name) {
@@ -293,6 +303,9 @@ impl VolumeTable {
         }
         let _turn = self.changing.lock().await;
         unused()?;
+        if selected.is_some() && self.driver.get(name).ok().as_ref() != selected {
+            return Err(Error::conflict(format!("remove {name}: volume was replaced")));
+        }
         let volume = self.get(name).unwrap_or(found);
         if volume.driver == LOCAL {
             let (driver, owned) = (self.driver.clone(), name.to_string());

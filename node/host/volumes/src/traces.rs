@@ -6,6 +6,7 @@ use crate::host_paths::{self, HostPath, mount_table};
 use crate::origin::Origin;
 use crate::table::VolumeTable;
 use shoal_api_types::mount::MountPoint;
+use shoal_api_types::transfer::{BackupCount, BackupCounts};
 use shoal_node_core_host::binds::mounted_at;
 use shoal_node_os::file;
 use shoal_raft_objects::{VolumeStorage, held_volume};
@@ -23,6 +24,10 @@ enum Trace {
     Missed,
     /// Holds the [`Origin`] of a volume or host folder.
     Origin,
+    /// Holds the [`BackupCount`] of its newest backup, for a start without the managers.
+    Count,
+    /// Holds the [`Origin`] of a host path at the last start of a container with a restart policy.
+    Started,
 }
 
 impl VolumeTable {
@@ -142,6 +147,7 @@ impl VolumeTable {
 
     /// Takes whatever has this name or host path now for the data. Blocks.
     pub fn accept(&self, name: &str) {
+        self.remember_count(name, None);
         if name.starts_with('/') {
             self.accept_folder(name, &host_paths::read(name).ok().flatten().unwrap_or_default());
             return;
@@ -160,6 +166,19 @@ impl VolumeTable {
             true => self.set_trace(Trace::Origin, path, None),
             false => self.remember(path, &now),
         }
+    }
+
+    /// The counts that this node's backups have given these volumes and host folders. Blocks.
+    pub fn remembered_counts(&self, names: &[String]) -> BackupCounts {
+        let read = |name: &String| serde_json::from_str(&self.trace(Trace::Count, name)?).ok();
+        let all = names.iter().filter_map(|name| Some((name.clone(), read(name)?)));
+        all.collect()
+    }
+
+    /// `None` accepts older data. Blocks.
+    pub(super) fn remember_count(&self, name: &str, count: Option<&BackupCount>) {
+        let text = count.and_then(|count| serde_json::to_string(count).ok());
+        self.set_trace(Trace::Count, name, text.as_deref());
     }
 
     pub(super) fn origin(&self, name: &str) -> Option<Origin> {
@@ -199,6 +218,8 @@ impl VolumeTable {
             Trace::Missed => volumes.join(".missed"),
             // It has to outlast the disk of the volumes.
             Trace::Origin => volumes.with_file_name("data-origins"),
+            Trace::Count => volumes.with_file_name("backup-counts"),
+            Trace::Started => volumes.with_file_name("start-origins"),
         }
     }
 }

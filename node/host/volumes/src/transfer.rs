@@ -6,20 +6,25 @@
 mod folder;
 mod manifest;
 
+pub(crate) use folder::clear;
+
 use super::data::{Tar, archive_error, open};
 use super::table::{ANONYMOUS, LOCAL, VolumeTable, error};
 use crate::containers::Container;
-use crate::error::{Error, Result, blocking, failed};
+use crate::error::{Error, Result, blocking, io};
 use crate::locks::Hold;
 use crate::pipe;
+use crate::versions::seconds;
 use shoal_api_backend::Class;
 use shoal_api_types::Timestamp;
+use shoal_api_types::backup::KeptCopy;
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
 use shoal_node_core_host::lifecycle::Time;
 use shoal_node_drivers_archive::{self as archive, Mirror};
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -181,7 +186,10 @@ impl VolumeTable {
         Ok(TransferReport {
             pass: session.pass.clone(),
             reads_manifests: true,
-            has_standby: mark == own(Mark::Incoming) && self.standby_data(name).is_some(),
+            // A seed would delete the kept versions on the disk.
+            has_standby: mark == own(Mark::Incoming)
+                && self.standby_data(name).is_some()
+                && !self.has_own_disk(name),
             ..TransferReport::default()
         })
     }
@@ -221,15 +229,21 @@ impl VolumeTable {
             let _turn = self.changing.lock().await;
             match &session.container {
                 Some(id) => self.check_never_started(&transfer.volume, id)?,
-                None if self.mark(&transfer.volume) == Some(Mark::Incoming(transfer.move_id)) => {}
+                None if self.mark(&transfer.volume) == Some(Mark::Incoming(transfer.move_id.clone())) => {}
                 None => return Err(copy_is_gone(&transfer.volume)),
             }
             open(&self.path(&transfer.volume))?
         };
         session.begin(&pass)?;
         let (reader, feed) = pipe::reader(tar, cancel);
+        let table = self.clone();
         let work = pipe::thread(move || {
             let received = match pass.base.is_empty() {
+                true if table.has_own_disk(&transfer.volume) => {
+                    let path = table.path(&transfer.volume);
+                    clear(&path).map_err(io("prepare", path.display()))?;
+                    archive::update(top.as_fd(), reader)
+                }
                 true => archive::restore(top.as_fd(), reader).map(drop),
                 false => archive::update(top.as_fd(), reader),
             };
@@ -341,6 +355,13 @@ impl VolumeTable {
                  and `shoal volume rm --force NODE/{name}`, then repeat this move"
             )));
         }
+        if self.attach_disk(name)? {
+            self.check_vacant(name)?;
+            check_room(name, &self.path(name), original.bytes)?;
+            self.renew(name, original.labels, mark, true)?;
+            return self.set_origins(name, original.origins);
+        }
+        // An empty one may be the mount point of a disk that is not mounted.
         if self.get(name).is_ok() {
             return Err(Error::conflict(format!(
                 "volume {name} already exists, and a move never overwrites one. It may hold data that exists nowhere else: \
@@ -348,19 +369,28 @@ impl VolumeTable {
             )));
         }
         let staged = self.driver().stage(name, original.options).map_err(error)?;
-        let disk = rustix::fs::statvfs(staged.path()).map_err(|e| failed("measure the free space", e))?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if free < original.bytes {
-            let (needed, free) = (original.bytes.div_ceil(1 << 20), free >> 20);
-            return Err(Error::conflict(format!(
-                "no space left for volume {name}: it needs {needed} MiB, and {free} MiB are free"
-            )));
-        }
+        check_room(name, &staged.path(), original.bytes)?;
         self.driver()
             .publish(vec![(staged, original.labels)], mark)
             .map_err(error)?;
         self.emit("create", name, LOCAL);
         self.set_origins(name, original.origins)
+    }
+
+    /// Refuses a volume on its own disk that has files, or a user who could write some.
+    fn check_vacant(&self, name: &str) -> Result<()> {
+        self.check_idle(name)?;
+        self.check_not_pending(name)?;
+        let why = match self.containers_with(name).iter().find(|user| !user.is_task) {
+            Some(user) => format!("is used by container {}: remove that", user.name),
+            None if self.has_files(name)? => {
+                "has files on its own disk, and a move overwrites none: move them away".to_owned()
+            }
+            None => return Ok(()),
+        };
+        Err(Error::conflict(format!(
+            "volume {name} {why}, or choose another node"
+        )))
     }
 
     pub(super) fn set_mark(&self, name: &str, mark: Option<Mark>) -> Result<()> {
@@ -370,13 +400,36 @@ impl VolumeTable {
     }
 
     /// Removes a locked volume although the containers of ended tasks, which are kept for their logs, still name it. Blocks,
-    /// and needs the lock `changing`.
+    /// and needs the lock `changing`. One on its own disk stays as an empty volume, and only a move's copy is deleted there.
     pub(super) fn remove_locked(&self, name: &str) -> Result<()> {
         self.check_idle(name)?;
         self.check_not_pending(name)?;
+        if self.has_own_disk(name) {
+            return match self.mark(name) {
+                Some(Mark::Outgoing(_)) => self.vacate(KeptCopy {
+                    name: name.to_owned(),
+                    until: self.free_time(&[name.to_owned()], seconds()),
+                    reason: "move".to_owned(),
+                    ..KeptCopy::default()
+                }),
+                _ => self.discard_copy(name),
+            };
+        }
         self.driver().remove(name).map_err(error)?;
         self.emit("destroy", name, LOCAL);
         Ok(())
+    }
+}
+
+fn check_room(name: &str, directory: &Path, bytes: u64) -> Result<()> {
+    let disk = crate::space::measure(directory)?;
+    match disk.f_bavail.saturating_mul(disk.f_frsize) {
+        free if free < bytes => Err(Error::conflict(format!(
+            "no space left for volume {name}: it needs {} MiB, and {} MiB are free",
+            bytes.div_ceil(1 << 20),
+            free >> 20
+        ))),
+        _ => Ok(()),
     }
 }
 

@@ -59,9 +59,18 @@ impl VolumeTable {
     pub fn backup_count(&self, name: &str) -> Result<BackupCount> {
         // A restore between the reads then gives a new time with an old count, which is behind nothing.
         self.stored(name)?;
-        let count = self.read_part(name, BACKUPS)?;
-        let created_at = self.get(name)?.created_at;
+        let (count, place) = match self.count_on_own_disk(name) {
+            Some(own) => (own.count, format!("/{}", own.created_at)),
+            None => (self.read_part(name, BACKUPS)?, String::new()),
+        };
+        let created_at = self.get(name)?.created_at + &place;
         Ok(BackupCount { created_at, count })
+    }
+
+    /// Such a volume counts like a folder, because its other parts may be on another disk.
+    fn count_on_own_disk(&self, name: &str) -> Option<BackupCount> {
+        self.has_own_disk(name)
+            .then(|| folder_count(&self.path(name).to_string_lossy()))?
     }
 
     /// The count of a volume or host folder, if it has one. Blocks.
@@ -82,13 +91,29 @@ impl VolumeTable {
 
     /// Durably counts a backup. `None` for a host path that cannot have a count. Blocks.
     pub fn count_backup(&self, name: &str) -> Result<Option<BackupCount>> {
+        let count = self.raise_count(name)?;
+        self.remember_count(name, count.as_ref());
+        Ok(count)
+    }
+
+    fn raise_count(&self, name: &str) -> Result<Option<BackupCount>> {
         if name.starts_with('/') {
             return count_folder(name).map_err(io("mark", name));
         }
         let _turn = self.changing.blocking_lock();
-        let mut own = self.backup_count(name)?;
-        own.count = own.count.saturating_add(1);
-        self.write_part(name, BACKUPS, &own.count).map(|()| Some(own))
+        match self.count_on_own_disk(name) {
+            Some(_) => drop(count_folder(&self.path(name).to_string_lossy()).map_err(io("mark", name))?),
+            None => self.write_part(name, BACKUPS, &self.backup_count(name)?.count.saturating_add(1))?,
+        }
+        self.backup_count(name).map(Some)
+    }
+
+    /// For a new volume in the directory of an old one.
+    pub(crate) fn forget_version(&self, name: &str) -> Result<()> {
+        [SEQUENCE, ORIGINS, BACKUPS].into_iter().try_for_each(|part| {
+            let path = self.directory().join(name).join(part);
+            file::remove(&path).map_err(io("remove", path.display()))
+        })
     }
 
     /// The origins of the volume's copy after a move.

@@ -76,7 +76,10 @@ impl Scheduler {
             ));
         }
         let destinations = match order.is_beside() {
-            true => vec![self.beside(order, choice, is_alone, plan)?],
+            true => {
+                self.survey_beside(order, choice, is_alone).await?;
+                vec![self.beside(order, choice, is_alone, plan)?]
+            }
             false => self.destinations(order, choice, plan, leaves, progress).await?,
         };
         if !order.is_beside() {

@@ -5,7 +5,7 @@ use super::choice::Choice;
 use super::meaning::items;
 use crate::Scheduler;
 use crate::progress::Progress;
-use shoal_api_backend::{ClusterNode, Error, Result};
+use shoal_api_backend::{ClusterNode, Error, Result, VolumeRecords};
 use shoal_api_types::backup::{RestorePlan, RestoreStep, STANDBY_VERSION, SourceKind};
 use shoal_node_core_backup::restoring;
 use shoal_node_core_cluster::scheduler::filter::disk;
@@ -198,6 +198,18 @@ impl Scheduler {
             ))),
             found => found.ok_or_else(|| Error::conflict("the node of the data is no longer in the cluster")),
         }
+    }
+
+    /// The record of a volume that was just removed would keep its name from being used.
+    pub(super) async fn survey_beside(&self, order: &Order, choice: &Choice, is_alone: bool) -> Result<()> {
+        let state = self.state()?.unwrap_or_default();
+        for item in &choice.items {
+            let name = restoring::name_beside(&order.request, &choice.subject.stack, item, is_alone);
+            if records::named(&state, &name).any(|copy| copy.state == CopyState::Current) {
+                self.swarm.manager_control()?.volume_records(Some(&name)).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn beside(

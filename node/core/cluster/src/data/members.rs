@@ -1,17 +1,18 @@
 //! The members in the record of a current copy: each service that has it, with its path and policy.
 //!
-//! The entry of an existing service follows its spec. That of a removed one stays until a successor replaces it.
+//! The entry of an existing service follows its spec, once no task of an earlier one writes. That of a removed one stays until a successor replaces it.
 
 use super::protection;
 use crate::draft::Draft;
-use crate::task::occupies;
+use crate::task::{is_wanted, occupies};
 use crate::volumes::{self, records};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{BACKUP, DATA, ServiceOptions};
 use shoal_api_types::swarm::ModeKind;
 use shoal_node_core_host::data::repository;
 use shoal_raft_objects::{
-    CopyState, DataMember, NodeId, Service, ServiceId, ServiceSpec, Task, Volume, VolumeId, image_of,
+    CopyState, DataMember, NodeId, Service, ServiceId, ServiceSpec, Task, TaskSpec, TaskState, Volume,
+    VolumeId, image_of,
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -78,7 +79,10 @@ fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTree
     let is_removed = |member: &DataMember| state.service_named(&member.service).is_none();
     let old = entry(copy, &spec.name);
     slots.extend(old.iter().flat_map(|old| &old.slots));
-    let mut new = member(state, copy, spec, slots);
+    let mut new = member(state, copy, spec, slots.clone());
+    if !new.as_ref().is_some_and(|new| new.writes) {
+        new = unreached_writer(state, copy, spec, &slots).or(new);
+    }
     let earlier = old.or_else(|| predecessor(state, copy, spec, new.as_ref()?));
     let replaced = earlier.filter(|earlier| old.is_some() || is_removed(earlier));
     let replaced = replaced.map(|old| old.service.clone());
@@ -102,6 +106,39 @@ fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTree
     });
     copy.members.extend(new);
     copy.members.sort_by(|a, b| a.service.cmp(&b.service));
+}
+
+/// The member of a task that still writes to the copy, because an update has not replaced it.
+fn unreached_writer(
+    state: &State,
+    copy: &Volume,
+    spec: &ServiceSpec,
+    slots: &BTreeSet<u64>,
+) -> Option<DataMember> {
+    let service = state.service_named(&spec.name)?;
+    let tasks = slots
+        .iter()
+        .flat_map(|slot| running(state, &service.id, *slot, &copy.node));
+    let members = tasks.filter_map(|task| {
+        let earlier = ServiceSpec {
+            task_template: TaskSpec::clone(&task.spec),
+            ..spec.clone()
+        };
+        member(state, copy, &earlier, [task.slot].into()).filter(|member| member.writes)
+    });
+    members.reduce(|mut all, other| {
+        all.slots.extend(other.slots);
+        all
+    })
+}
+
+/// The tasks of a replica that have started on the node, and are to keep running.
+pub(super) fn running<'a>(state: &'a State, service: &ServiceId, slot: u64, node: &NodeId) -> Vec<&'a Task> {
+    let runs = |task: &&Task| {
+        task.node_id == *node && is_wanted(task) && occupies(task) && task.status.state >= TaskState::Starting
+    };
+    let all = state.tasks_of_slot(service, slot).map(|task| &**task);
+    all.filter(runs).collect()
 }
 
 /// The same for all names of a service.

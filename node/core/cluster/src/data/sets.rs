@@ -262,9 +262,14 @@ fn of_group(state: &State, group: &[&Member], node: &Node) -> DataSet {
     };
     let mut copies: Vec<&Volume> = Vec::new();
     for member in group {
-        let all = volumes::names_and_paths(state, &member.next);
-        let folders = all.iter().filter(|name| name.is_path() && name.writes);
-        for name in member.data.iter().filter(|name| !name.is_path()).chain(folders) {
+        let mut written = volumes::names_and_paths(state, &member.next);
+        written.retain(|name| name.is_path());
+        // An update may have paused before it replaced them.
+        for task in members::running(state, &member.service.id, member.next.slot, &node.id) {
+            written.extend(volumes::names_and_paths(state, task));
+        }
+        written.retain(|name| name.writes && (name.is_path() || name.mounted));
+        for name in member.data.iter().filter(|name| !name.is_path()).chain(&written) {
             let copy = records::get(state, &name.on(node), &node.id).map(|copy| &**copy);
             copies.extend(copy.filter(|copy| copy.missing || has_data(state, &copy.name, &node.id)));
         }

@@ -1,10 +1,11 @@
 //! Which host folders and files a move copies. Each keeps its path, so no spec changes, and its original stays as an outdated copy.
 
 use crate::data::Member;
-use crate::volumes::records;
+use crate::volumes::{pins, records};
 use shoal_api_types::labels::{SHARED_PATHS, VOLUME_GROUP};
 use shoal_raft_objects::{CopyState, FeatureLevel, MovedVolume, Node, ReplicaMove};
 use shoal_raft_store::State;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 pub(super) fn is_path(volume: &MovedVolume) -> bool {
@@ -60,6 +61,23 @@ pub(super) fn check_source(state: &State, member: &Member, source: &Node) -> Res
         }
     }
     Ok(())
+}
+
+/// Refuses a group with a constraint for a path that is used in place. Only the user knows whether it has another purpose.
+pub(super) fn check_unpinned(group: &[&Member], source: &Node) -> Result<(), String> {
+    let commands: BTreeSet<String> = group
+        .iter()
+        .filter_map(|member| pins::release_command(&member.service, &source.id))
+        .collect();
+    match commands.is_empty() {
+        true => Ok(()),
+        false => Err(format!(
+            "a constraint ties it to {}, as a deploy adds for a path that is used in place: run {}, and repeat this command. \
+             A move copies the writable paths; copy any read-only ones to the target yourself",
+            source.display_name(),
+            Vec::from_iter(commands).join(" and ")
+        )),
+    }
 }
 
 /// A move overwrites no files. The target checks that too, and sets aside only what an earlier move has left.

@@ -157,6 +157,7 @@ pub(super) fn begin(
             _ => format!("{}, which moves with it: {why}", member.name()),
         })?;
     }
+    folders::check_unpinned(group, source)?;
     let cargo_for = |node: &Node| {
         let [mut copied, mut uncopied] = cargo(state, group, source, node);
         if let Some(name) = named.filter(|_| group.is_empty()) {

@@ -47,7 +47,10 @@ pub(super) fn choose<'a>(
                 .and_then(|record| record.copy.as_ref())
                 .is_some_and(|copy| copy.node == node.id)
         });
-        let rank = (!is_standby, same, load.total(), lacking.count());
+        let may_refuse = copied(node)
+            .iter()
+            .any(|volume| is_vacant(state, &volume.target, node));
+        let rank = (may_refuse, !is_standby, same, load.total(), lacking.count());
         check_fit(members, node, load)?;
         check_external(state, members, source, node)?;
         for volume in copied(node) {
@@ -153,19 +156,23 @@ fn check_absent(
     let remove = format!("`shoal volume rm --force {there}`");
     let kind = match copy.state {
         CopyState::Removed | CopyState::Reserved => return Ok(()),
-        CopyState::Found if copy.empty => {
-            return Err(format!(
-                "volume {name} already exists, and is empty; the current copy is on {here}: run {remove}"
-            ));
-        }
+        // The node fills it if it has a disk of its own, and otherwise refuses.
+        _ if is_vacant(state, name, node) => return Ok(()),
         CopyState::Outdated => "is outdated".to_owned(),
         CopyState::Released => "was released".to_owned(),
         _ => format!("may have other data: {}", describe(state, copy)),
     };
     Err(format!(
         "volume {name} already exists, and {kind}; the current copy is on {here}. To replace the one on the target, \
-         run `shoal volume backup -o FILE {there}` and {remove}. To use it instead, run `shoal volume use {there}`"
+         run `shoal volume backup -o FILE {there}` and {remove}, or only empty it if it has a disk of its own. \
+         To use it instead, run `shoal volume use {there}`"
     ))
+}
+
+/// Whether the node has an empty volume of this name that is no service's data.
+fn is_vacant(state: &State, name: &str, node: &Node) -> bool {
+    records::get(state, name, &node.id)
+        .is_some_and(|copy| copy.empty && matches!(copy.state, CopyState::Found | CopyState::Outdated))
 }
 
 /// Includes the members of other moves that have no task on the node yet.

@@ -11,7 +11,7 @@ mod copies;
 mod guard;
 mod inputs;
 mod names;
-mod pins;
+pub(crate) mod pins;
 mod placement;
 mod plan;
 pub mod records;

@@ -3,6 +3,7 @@
 
 use crate::task::is_lost;
 use shoal_api_types::labels::ServiceOptions;
+use shoal_node_core_host::data::{host_path, is_system_path};
 use shoal_raft_objects::{NodeId, Service, TaskSpec, Write};
 use shoal_raft_store::State;
 
@@ -14,6 +15,16 @@ pub(super) fn lost_node(state: &State, service: &Service) -> Option<NodeId> {
     let id = NodeId::from(rules.iter().find_map(|rule| rule.strip_prefix(PIN))?);
     (ServiceOptions::of(&service.spec.labels).compose && is_lost(state.node(&id).map(|node| &**node)))
         .then_some(id)
+}
+
+/// The command that lets a deployed service with host paths leave the node to which it is pinned.
+pub(crate) fn release_command(service: &Service, node: &NodeId) -> Option<String> {
+    let (spec, pin) = (&service.spec, format!("{PIN}{node}"));
+    let mut paths = spec.task_template.mounts().filter_map(host_path);
+    (spec.task_template.placement.as_ref()?.constraints.contains(&pin)
+        && ServiceOptions::of(&spec.labels).compose
+        && paths.any(|path| !is_system_path(path)))
+    .then(|| format!("`shoal service update --constraint-rm {pin} {}`", spec.name))
 }
 
 /// Without `to`, removes the pin.

@@ -251,7 +251,8 @@ fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
     };
     let mut record = changed(state, &found.name, node, to);
     // A task may write at any time, so only an idle copy is known to have no files.
-    record.empty = (found.empty && (to == Found || (to == Current && is_idle()))) || is_unused;
+    let is_vacated = to == Outdated && !found.outgoing && !found.name.starts_with('/');
+    record.empty = (found.empty && (to == Found || is_vacated || (to == Current && is_idle()))) || is_unused;
     crate::data::reverted::judge(state, &mut record, found);
     if to == Found {
         record.identity = found.identity.chars().take(128).collect();

@@ -5,6 +5,7 @@ use super::set::{self, Set};
 use crate::error::{Error, Result};
 use crate::table::{LOCAL, VolumeTable, error};
 use crate::versions::{Wanted, seconds};
+use shoal_api_types::backup::Replace;
 use shoal_node_drivers_volumes::Mark;
 use std::path::Path;
 
@@ -81,7 +82,7 @@ impl Set {
             self.save(self.state.round, Some(point.clone()))?;
         }
         let table = self.table();
-        let _turn = table.changing.blocking_lock();
+        let (turn, mut for_own_disks) = (table.changing.blocking_lock(), Vec::new());
         let until = table.free_time(&Vec::from_iter(point.volumes.keys().cloned()), seconds());
         for (mut name, copy) in point.volumes.clone() {
             let (data, draft) = (
@@ -92,11 +93,21 @@ impl Set {
                 continue;
             }
             let mark = (!live.contains(&name)).then(Mark::retired);
+            let has_own_disk = mark.is_none() && table.attach_disk(&name)?;
             match table.mark(&name) {
                 _ if mark.is_some() => name = VolumeTable::retirement_name(&name, until),
                 // The owner was lost during a move to this node.
                 Some(Mark::Incoming(_)) => table.remove_locked(&name)?,
                 _ => table.keep_locked(std::slice::from_ref(&name), until, "")?,
+            }
+            if has_own_disk {
+                table.renew(&name, copy.labels, Some(Mark::retired()), false)?;
+                let (directory, files) = match set::exists(&data)? {
+                    true => (data.clone(), data),
+                    false => (draft.clone(), draft.join("_data")),
+                };
+                for_own_disks.push((name, directory, files));
+                continue;
             }
             table
                 .driver()
@@ -104,6 +115,16 @@ impl Set {
                 .map_err(error)?;
             table.emit("create", &name, LOCAL);
             table.locks.changed.send_replace(());
+        }
+        drop(turn);
+        for (name, directory, files) in for_own_disks {
+            let wanted = Wanted {
+                name,
+                replace: Replace::Keep,
+                ..Wanted::default()
+            };
+            table.restore_at_once(|restoring| restoring.add_copy(wanted, &files, false))?;
+            table.driver().remove_outside(&directory).map_err(error)?;
         }
         // A daemon may have been killed between the last rename and its sync.
         set::sync(table.driver().root())?;

@@ -52,7 +52,7 @@ impl VolumeTable {
 
     /// Turns the original that has `mark` into the set's partial copy, unless the set has data for it already.
     pub(crate) fn seed_standby(&self, id: &str, name: &str, mark: Option<Mark>) -> Result<()> {
-        if self.mark(name) != mark {
+        if self.mark(name) != mark || self.has_own_disk(name) {
             return Ok(());
         }
         let mut set = Set::open_for_copying(self, id)?;

@@ -10,8 +10,9 @@ use crate::error::{Error, Result, blocking, failed, io};
 use crate::folder::Folder;
 use crate::pipe;
 use crate::table::VolumeTable;
+use crate::versions::FIXTURES;
 use serde::{Deserialize, Serialize};
-use shoal_api_types::backup::{KEPT_DIRECTORY, snapshot_entry};
+use shoal_api_types::backup::snapshot_entry;
 use shoal_api_types::transfer::{MovedFolder, Pass, Transfer, TransferAction, TransferReport};
 use shoal_node_core_host::data::is_system_path;
 use shoal_node_drivers_archive::{self as archive, Mirror};
@@ -308,11 +309,11 @@ fn pass_directory(folder: &Folder) -> PathBuf {
     }
 }
 
-fn clear(directory: &Path) -> std::io::Result<()> {
+pub(crate) fn clear(directory: &Path) -> std::io::Result<()> {
     let top = fs::File::open(directory)?;
     for entry in directory.read_dir()? {
         let name = entry?.file_name();
-        if name != KEPT_DIRECTORY && name != "lost+found" {
+        if FIXTURES.iter().all(|own| name != *own) {
             tree::remove(&top, name.as_bytes())?;
         }
     }

@@ -61,7 +61,19 @@ impl Restoring {
     pub fn add(&self, wanted: Vec<Wanted>, stops: bool) -> Result<Vec<NewCopy>> {
         let mut journal = self.journal()?;
         if journal.phase >= Phase::Switching {
-            return Ok(Vec::new());
+            // A leader whose clock is behind may reuse the id of a finished restore.
+            let is_repeated = |wanted: &Wanted| {
+                journal
+                    .items
+                    .iter()
+                    .any(|item| contains(&item.name, &wanted.name))
+            };
+            return match wanted.iter().all(is_repeated) {
+                true => Ok(Vec::new()),
+                false => Err(Error::conflict(
+                    "another restore has had the same id: repeat the command",
+                )),
+            };
         }
         let names: Vec<String> = wanted.iter().map(|wanted| wanted.name.clone()).collect();
         let mut covered = Vec::new();

@@ -12,7 +12,7 @@ use shoal_node_os::file;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// How long a journal waits for its leader, which may be filling other nodes.
+/// How long a journal waits for its leader, which may be filling other nodes. A finished one protects its volumes as long.
 const IDLE_SECONDS_MAX: i64 = 24 * 3600;
 /// The same while containers are stopped for it.
 const STOPPED_SECONDS_MAX: i64 = 120;
@@ -142,6 +142,17 @@ impl VolumeTable {
         Ok(!all.is_empty())
     }
 
+    /// The data of the unfinished and recent restores. Its user may not exist yet, and would get an empty volume after a prune.
+    pub(crate) fn recently_restored(&self) -> Result<BTreeSet<String>> {
+        let mut all = self.journals()?;
+        // A later volume of the same name is not the restore's.
+        let is_filled = |name: &str| self.driver().get(name).is_ok_and(|volume| volume.filled);
+        for journal in all.iter_mut().filter(|journal| journal.phase == Phase::Done) {
+            journal.items.retain(|item| is_filled(&item.name));
+        }
+        Ok(all.iter().flat_map(Journal::names).collect())
+    }
+
     /// Locks the data of unfinished restores, and no other.
     pub(crate) fn lock_restored(&self) -> Result<()> {
         let _turn = self.locks.journals.lock();
@@ -207,7 +218,6 @@ impl Restoring {
     pub fn close(&self) -> Result<()> {
         let mut journal = self.journal()?;
         match journal.phase {
-            Phase::Done if self.id < 0 => self.forget(),
             Phase::Done if !journal.stopped.is_empty() => {
                 journal.stopped.clear();
                 self.save(&mut journal)

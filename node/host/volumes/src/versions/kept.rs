@@ -122,6 +122,13 @@ impl VolumeTable {
                 reason: reason.to_owned(),
                 ..KeptCopy::default()
             };
+            if self.has_own_disk(name) {
+                // A dead disk must not hold up a failover.
+                if let Err(error) = self.vacate(copy) {
+                    tracing::warn!(volume = name, %error, "could not set the files of a volume aside; it stays locked");
+                }
+                continue;
+            }
             self.set_aside(copy, spot.as_ref())?;
             if spot.is_none() {
                 self.emit("destroy", name, LOCAL);

@@ -16,12 +16,14 @@ mod discard;
 mod fill;
 mod journal;
 mod kept;
+mod own_disk;
 mod relocate;
 mod spot;
 mod switch;
 
 pub use fill::{NewCopy, Wanted};
 pub use journal::Restoring;
+pub(crate) use spot::FIXTURES;
 pub use spot::SQLITE_JOURNALS;
 
 use std::time::{SystemTime, UNIX_EPOCH};

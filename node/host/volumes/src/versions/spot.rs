@@ -14,7 +14,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
 use std::path::{Component, Path, PathBuf};
 
 /// They stay where they are when a mount point's contents move.
-const FIXTURES: [&str; 2] = [KEPT_DIRECTORY, "lost+found"];
+pub(crate) const FIXTURES: [&str; 2] = [KEPT_DIRECTORY, "lost+found"];
 
 /// The suffixes of the files that SQLite applies to whatever database has the name.
 pub const SQLITE_JOURNALS: [&str; 2] = ["-wal", "-journal"];
@@ -33,27 +33,11 @@ pub(super) struct Spot {
 }
 
 impl VolumeTable {
-    /// Whether a link or a mount has put the volume's files on a disk of their own, which a new directory would not be on.
-    fn has_own_disk(&self, name: &str, mounts: &str) -> bool {
-        let is_plain = self
-            .stored(name)
-            .is_ok_and(|volume| !volume.options.contains_key("size"))
-            && self.mark(name).is_none();
-        let (Ok(all), Ok(real)) = (resolve(self.directory()), resolve(&self.path(name))) else {
-            return false;
-        };
-        let own = all.join(name);
-        let mount = binds::mounted_at(mounts, &real.to_string_lossy());
-        is_plain
-            && (!real.starts_with(&own)
-                || mount.is_some_and(|mount| Path::new(&mount.point).starts_with(&own)))
-    }
-
     /// `None` for a whole volume, unless it has a disk of its own: that is restored like a folder.
     pub(super) fn spot(&self, name: &str, path: &str) -> Result<Option<Spot>> {
         let mounts = file::read_text("/proc/self/mountinfo").map_err(io("read", "the mount table"))?;
         let is_folder = name.starts_with('/');
-        let is_outside = is_folder || self.has_own_disk(name, &mounts);
+        let is_outside = is_folder || self.has_own_disk_in(name, &mounts);
         if !is_outside && path.is_empty() {
             return Ok(None);
         }
@@ -247,7 +231,7 @@ pub(super) fn make_private(path: &Path) -> io::Result<()> {
 }
 
 /// Follows the links in the part that exists.
-fn resolve(path: &Path) -> io::Result<PathBuf> {
+pub(super) fn resolve(path: &Path) -> io::Result<PathBuf> {
     match (path.canonicalize(), path.parent().zip(path.file_name())) {
         (Err(error), Some((parent, name))) if error.kind() == ErrorKind::NotFound => match path.read_link() {
             Ok(target) => resolve(&parent.join(target)),

@@ -199,6 +199,9 @@ impl Restoring {
                 "the new copy of {name} is missing: mount its disk"
             )));
         }
+        if item.spot.is_some() && item.path.is_empty() && !name.starts_with('/') {
+            table.renew(name, item.labels.clone(), None, true)?;
+        }
         table.carry_over(&item, item.until)?;
         table.accept(name);
         item.returning.map_or(Ok(()), |copy| table.delete_kept(&copy))

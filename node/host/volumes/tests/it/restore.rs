@@ -165,3 +165,17 @@ fn a_path_cannot_leave_its_volume() {
         );
     }
 }
+
+#[test]
+fn the_id_of_a_finished_restore_restores_no_other_data() {
+    let node = Node::new();
+    fill(&node, 1, &["data"], Replace::Keep).switch().unwrap();
+    let add = |name: &str| {
+        let wanted = Wanted {
+            name: name.into(),
+            ..Wanted::default()
+        };
+        node.table.restoring(Some(1)).unwrap().add(vec![wanted], true)
+    };
+    assert!(add("data").unwrap().is_empty() && add("copy").is_err());
+}

@@ -11,6 +11,7 @@ mod listing;
 mod membership;
 mod mishaps;
 mod neighbours;
+mod own_disks;
 mod owners;
 mod recovery;
 mod released_commands;
@@ -18,6 +19,7 @@ mod restore;
 mod scope;
 mod substitutes;
 mod takeover;
+mod unnoticed;
 
 use crate::across_nodes::words;
 use crate::compose::{DEPLOY, Project, check_output};

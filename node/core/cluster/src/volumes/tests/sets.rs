@@ -317,3 +317,15 @@ fn copies_that_other_data_has_displaced_are_not_pruned() {
     world.write(records::release(&world.state, "a", Some(&"n2".into())).expect("it is idle"));
     assert_eq!(displaced(&world), [true, true, false]);
 }
+
+#[test]
+fn a_folder_stays_in_its_set_while_an_earlier_task_writes_to_it() {
+    let mut world = World::new();
+    world.deploy(service("db", "", "a:/d /srv/db:/e"));
+    world.deploy(super::guard::on("nowhere", service("db", "", "a:/d")));
+    assert_eq!(outline(&world), ["db.1 a /srv/db"]);
+    let mounts = data::sets(&world.state).remove(0).mounts;
+    assert!(mounts.iter().any(|mount| mount.path == "/e" && mount.writes));
+    world.deploy(service("db", "", "a:/d"));
+    assert_eq!(outline(&world), ["db.1 a"]);
+}
