@@ -2,6 +2,8 @@
 
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, binary, eventually, run_ok};
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(60);
@@ -132,4 +134,25 @@ fn impossible_updates_fail_beside_the_running_replica() {
         typed(worker, &format!("exec {} ls /data", typed(worker, "ps -q"))),
         "kept"
     );
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn an_update_names_the_hold_that_delays_it() {
+    let mut c = Cluster::form(1, 1);
+    let options = ["--stop-signal", "KILL", "--update-monitor", "1s"];
+    typed(&c.hosts[0], "node update --availability pause host1");
+    c.sleepers(0, "db", 1, &options);
+    typed(&c.hosts[0], "node update --availability active host1");
+    c.hosts[1].stop();
+    let manager = &c.hosts[0];
+    let remedy = "node update --availability drain host2";
+    explained(manager, &format!("shoal {remedy}"));
+
+    let mut update = manager.shoal_command(&["service", "update", "--force", "db"]);
+    let mut update = update.stdout(Stdio::piped()).spawn().expect("shoal runs");
+    let mut lines = BufReader::new(update.stdout.take().expect("a pipe")).lines();
+    let is_named = lines.any(|line| line.is_ok_and(|line| line.contains("replacement is delayed")));
+    run_ok(&mut manager.shoal_command(&remedy.split(' ').collect::<Vec<_>>()));
+    assert!(update.wait().expect("shoal ends").success() && is_named);
 }
