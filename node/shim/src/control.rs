@@ -136,7 +136,12 @@ impl EventLoop {
             }),
             Request::Attach(wants) => return self.attach_control(id, wants),
             Request::Exec(exec) => return self.exec(id, *exec),
-            Request::StoreFds { name } => self.store_fds(id, name),
+            Request::StoreFds { name } => {
+                self.unwatch_echo();
+                let reply = self.store_fds(id, name);
+                self.watch_echo();
+                reply
+            }
             Request::GetFds { name } => return self.send_fds(id, &name),
         };
         self.reply(id, reply);

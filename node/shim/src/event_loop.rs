@@ -138,6 +138,7 @@ impl EventLoop {
             self.poll
                 .add(&watchdog.reports, Token::Watchdog, EventFlags::IN)?;
         }
+        let mut active_at = Instant::now();
         loop {
             let mut limit = self.cut_stalled();
             if let Some(since) = self.over {
@@ -162,7 +163,9 @@ impl EventLoop {
                 busy.then_some(IDLE),
             ];
             let events = self.poll.wait(limits.into_iter().flatten().min())?;
-            if busy && events.is_empty() {
+            if events.iter().any(|(token, _)| *token != Token::Echo) {
+                active_at = Instant::now();
+            } else if busy && active_at.elapsed() >= IDLE {
                 self.relax();
             }
             for (token, flags) in events {
@@ -179,6 +182,7 @@ impl EventLoop {
                     Token::Children => self.reap_orphans(),
                     Token::Unblocked => self.resume_pipes(),
                     Token::Watchdog => self.check_watchdog(),
+                    Token::Echo => self.reply_to_echo(),
                 }
             }
         }

@@ -48,6 +48,7 @@ impl EventLoop {
         let finished_at = SystemTime::now();
         let error = self.stop_watchdog(code);
         // Sockets keep the network namespace alive.
+        self.unwatch_echo();
         self.stored_fds.clear();
         if !self.container.own_pids
             && let Some(group) = &self.container.cgroup

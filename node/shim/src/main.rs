@@ -23,6 +23,7 @@ macro_rules! log_error {
 mod attach;
 mod control;
 mod cut;
+mod echo;
 mod event_loop;
 mod exec;
 mod external;

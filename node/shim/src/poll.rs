@@ -29,6 +29,8 @@ pub enum Token {
     Unblocked,
     /// The watchdog kills the container, or has died.
     Watchdog,
+    /// An echo request of another node.
+    Echo,
 }
 
 impl Token {
@@ -44,6 +46,7 @@ impl Token {
             Token::Children => (7, 0, 0),
             Token::Unblocked => (8, 0, 0),
             Token::Watchdog => (9, 0, 0),
+            Token::Echo => (10, 0, 0),
         };
         kind << 40 | u64::from(extra) << 32 | u64::from(key)
     }
@@ -60,6 +63,7 @@ impl Token {
             6 => Token::Input(key),
             7 => Token::Children,
             9 => Token::Watchdog,
+            10 => Token::Echo,
             _ => Token::Unblocked,
         }
     }
@@ -124,6 +128,7 @@ mod tests {
             Token::Children,
             Token::Unblocked,
             Token::Watchdog,
+            Token::Echo,
         ] {
             assert_eq!(Token::of(token.number()), token);
         }

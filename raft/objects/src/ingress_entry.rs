@@ -80,7 +80,7 @@ pub struct BackendEntry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum BackendState {
     Ready,
-    /// Its node is lost or impaired. It gets requests only while its service has no ready backend.
+    /// Its node is lost or impaired. For reports and for 0.4.0: later nodes rank their backends themselves.
     Fallback,
     /// It gets no new request, and is stopped once every node has listed it in `ProxyReport::drained`.
     Draining,

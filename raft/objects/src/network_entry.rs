@@ -87,6 +87,12 @@ pub struct PeerEntry {
     /// It has reported that its data path is broken.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub isolated: bool,
+    /// Its daemon and its shims reply to echo requests on its beacon.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub echoes: bool,
+    /// It is down but in service, so it is the first to get those requests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub silent: bool,
     /// Frames that it sends from these addresses are dropped.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fenced: Vec<Attachment>,

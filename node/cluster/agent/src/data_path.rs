@@ -21,16 +21,23 @@ const CROSS_CHECK_ROUNDS_MAX: u64 = 16;
 /// Requests of managers that are under way. Each occupies a thread.
 static REQUESTS: Semaphore = Semaphore::const_new(16);
 
-/// Runs a round of probes every second. `manager` is the channel of the current session.
+/// Runs a round of probes every second, also without managers. `manager` is the channel of the current session.
 pub(crate) async fn monitor(shared: Arc<Shared>, manager: watch::Receiver<Option<Channel>>) {
-    // The first round sets up the beacon. After a reboot, that must not vouch for tasks whose end no manager can hear of.
-    let _ = shared.networks.applied().wait_for(|index| *index > 0).await;
+    let (mut applied, mut is_assigned) = (shared.networks.applied(), false);
     let mut rounds = tokio::time::interval(ROUND_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut cross_checked, mut silent_rounds) = (false, 0_u64);
     loop {
-        rounds.tick().await;
-        let silent = shared.executor.check_paths(cross_checked, ROUND_TIMEOUT).await;
+        tokio::select! {
+            _ = rounds.tick() => {}
+            // The next round sets up the beacon.
+            Ok(()) = applied.changed(), if !is_assigned => {}
+        }
+        is_assigned |= *applied.borrow() > 0;
+        let silent = shared
+            .executor
+            .check_paths(is_assigned, cross_checked, ROUND_TIMEOUT)
+            .await;
         silent_rounds = if silent.is_empty() { 0 } else { silent_rounds + 1 };
         let is_due = silent_rounds.is_power_of_two() || silent_rounds % CROSS_CHECK_ROUNDS_MAX == 1;
         let channel = manager.borrow().clone();

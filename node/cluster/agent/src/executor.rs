@@ -141,8 +141,9 @@ pub trait Executor: Send + Sync + 'static {
     }
 
     /// Probes some paths to other nodes, and avoids the tasks behind broken ones. If this node reaches no other, returns some of
-    /// them; `cross_checked` says that those of the previous call reach each other.
-    async fn check_paths(&self, _cross_checked: bool, _timeout: Duration) -> Vec<NodeId> {
+    /// them; `cross_checked` says that those of the previous call reach each other. `is_assigned`: a manager has sent this
+    /// daemon its tasks.
+    async fn check_paths(&self, _is_assigned: bool, _cross_checked: bool, _timeout: Duration) -> Vec<NodeId> {
         std::future::pending().await
     }
 

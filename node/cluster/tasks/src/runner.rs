@@ -209,9 +209,9 @@ impl Executor for TaskRunner {
         self.overlays.data_path_address()
     }
 
-    async fn check_paths(&self, cross_checked: bool, timeout: Duration) -> Vec<NodeId> {
+    async fn check_paths(&self, is_assigned: bool, cross_checked: bool, timeout: Duration) -> Vec<NodeId> {
         let overlays = self.overlays.clone();
-        networks::probe(move || overlays.check_paths(cross_checked, timeout)).await
+        networks::probe(move || overlays.check_paths(is_assigned, cross_checked, timeout)).await
     }
 
     async fn probe_hosts(&self, hosts: Vec<(NodeId, Evidence)>, timeout: Duration) -> Vec<(NodeId, bool)> {

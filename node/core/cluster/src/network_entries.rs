@@ -11,7 +11,7 @@ use crate::{mesh, port_options};
 use shoal_node_core_host::task::addresses::has_fixed;
 use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry, ServiceEntry};
 use shoal_raft_objects::{
-    Attachment, ConditionKind, NetworkEntry, NetworkId, Node, NodeId, Service, Task, TaskState,
+    Attachment, ConditionKind, FeatureLevel, NetworkEntry, NetworkId, Node, NodeId, Service, Task, TaskState,
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -193,6 +193,8 @@ pub(crate) fn health(node: &Node) -> PeerEntry {
             .into_iter()
             .any(|kind| node.has_condition(kind)),
         isolated: node.has_condition(DataPathBroken),
+        echoes: node.description.feature_level() >= FeatureLevel::V8,
+        silent: node.is_in_service() && is_lost(Some(node)),
         ..PeerEntry::default()
     }
 }

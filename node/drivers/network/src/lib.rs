@@ -36,7 +36,7 @@ pub use error::{Error, Result};
 pub use firewall::{ClosedPorts, HostFirewall, unloadable_rulesets};
 pub use links::{
     BridgePort, Counters, DefaultRoute, Inside, Interfaces, LinkWatch, Links, Route, Shown, Sub, SubKind,
-    Traffic, Until, Veth, dockerd_runs, host_interfaces,
+    Traffic, Until, Veth, dockerd_runs, host_interfaces, permanent_macs,
 };
 pub use netns::Netns;
 pub use nft::{Nft, Touched, USER_TABLE, Watch, delete_orphans, ensure_user_chains, table_name};

@@ -14,6 +14,7 @@
 //! selinux     the labels of files, trees and new sockets
 //! userns      whether this process runs in a user namespace
 //! netns       the network namespace of an engine without root
+//! echo        replies that show other nodes that a process of this host runs
 //! decompress  gzip, bzip2, xz and zstd, told by the first bytes (feature `decompress`)
 //! ```
 //!
@@ -25,6 +26,7 @@ pub mod copy;
 #[cfg(feature = "decompress")]
 pub mod decompress;
 pub mod descriptor;
+pub mod echo;
 pub mod errno;
 pub mod file;
 pub mod layers;

@@ -33,6 +33,6 @@ pub use freezer::{FREEZER_SOCKET_NAME, FreezerReply, FreezerRequest};
 pub use launch::{CgroupName, Launch, LogTarget, Netns, Rootfs, Runtime};
 pub use lease::{LEASE_EXPIRED, LEASE_SOCKET_NAME, Lease, boot_time};
 pub use message::{
-    Attach, Exec, LogState, Message, Notice, Reply, Request, Running, SOCKET_NAME, STATE_NAME, StartError,
-    Status, Target, start_ticks,
+    Attach, ECHO_FDS, Exec, LogState, Message, Notice, Reply, Request, Running, SOCKET_NAME, STATE_NAME,
+    StartError, Status, Target, start_ticks,
 };

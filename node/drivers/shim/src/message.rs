@@ -9,6 +9,8 @@ use crate::{Exit, Lease};
 
 /// The unix socket (0600) in a container's run directory.
 pub const SOCKET_NAME: &str = "shim.sock";
+/// The name of the stored sockets on which the shim replies to other nodes (`os::echo`). An earlier shim only keeps them.
+pub const ECHO_FDS: &str = "echo";
 /// The state file in a container's run directory: a [`Running`] as JSON, for when the shim itself was killed.
 pub const STATE_NAME: &str = "state.json";
 

@@ -5,7 +5,8 @@ use crate::process::{Config, Run};
 use crate::table;
 use shoal_node_agent::IngressTable;
 use shoal_node_drivers_shim::Shim;
-use shoal_node_ingress_protocol::{Channel, Request, Response, Scheme};
+use shoal_node_ingress_protocol::{Channel, Request, Response, Scheme, Update};
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub struct Proxy {
     pub status: Response,
     /// What this daemon has sent to it.
     pub table: Option<IngressTable>,
+    fallbacks: Option<BTreeSet<String>>,
     ports: Vec<(u16, Scheme)>,
     shim: Shim,
     channel: Channel,
@@ -53,11 +55,19 @@ impl Proxy {
     }
 
     /// Sends what has changed. In any case it refreshes `status`.
-    pub async fn update(&mut self, new: Option<&IngressTable>) -> io::Result<()> {
-        let request = match new.filter(|new| self.table.as_ref() != Some(new)) {
-            Some(new) => Request::Update(table::update(self.table.replace(new.clone()).as_ref(), new)),
-            None => Request::Status,
-        };
+    pub async fn update(
+        &mut self,
+        new: Option<&IngressTable>,
+        fallbacks: Option<&BTreeSet<String>>,
+    ) -> io::Result<()> {
+        let mut update = new
+            .filter(|new| self.table.as_ref() != Some(new))
+            .map(|new| table::update(self.table.replace(new.clone()).as_ref(), new));
+        if fallbacks.is_some() && fallbacks != self.fallbacks.as_ref() {
+            self.fallbacks = fallbacks.cloned();
+            update.get_or_insert_with(Update::default).fallbacks = fallbacks.cloned();
+        }
+        let request = update.map_or(Request::Status, Request::Update);
         self.call(request, &[]).await.map(drop)
     }
 
@@ -103,6 +113,7 @@ impl Proxy {
             is_outdated: false,
             status: Response::default(),
             table: None,
+            fallbacks: None,
             ports: Vec::new(),
             shim,
             channel,

@@ -12,6 +12,7 @@ use shoal_api_types::problems::ProxyFindings;
 use shoal_node_agent::{IngressLink, IngressTable};
 use shoal_node_core_plugin::restart;
 use shoal_raft_objects::ProxyReport;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -74,7 +75,9 @@ impl Supervisor {
     /// Returns when the agent stops, and leaves the processes running. `saved` applies until a manager sends a table.
     pub async fn run(mut self, link: &IngressLink, saved: IngressTable, serving: &Mutex<Option<Serving>>) {
         let (mut tables, mut table, mut logged) = (link.table.clone(), saved, String::new());
+        let mut ranking = self.config.engine.overlays.ranking_changes();
         loop {
+            ranking.mark_unchanged();
             let received = tables.borrow_and_update().clone();
             let is_current = received.is_some();
             table = received.unwrap_or(table);
@@ -99,11 +102,13 @@ impl Supervisor {
             let pause = report.as_ref().map(|report| self.pause(&table, report));
             link.report(report.filter(|_| is_current));
             self.open_firewall().await;
+            let has_proxy = !self.proxies.is_empty();
             let mut ends: FuturesUnordered<_> = self.proxies.iter_mut().map(Proxy::ended).collect();
             tokio::select! {
                 biased;
                 () = link.stop.cancelled() => return,
                 Ok(()) = tables.changed() => {}
+                Ok(()) = ranking.changed(), if has_proxy => {}
                 Some(()) = ends.next() => {}
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
             }
@@ -117,9 +122,13 @@ impl Supervisor {
             self.stop().await;
             return None;
         }
+        let overlays = &self.config.engine.overlays;
+        let fallbacks = settings.and_then(|_| overlays.outranked_tasks());
         // An adopted process may have a newer table than the saved one, so it is neither updated nor replaced by that.
         for index in (0..self.proxies.len()).rev() {
-            let updated = self.proxies[index].update(is_current.then_some(table)).await;
+            let updated = self.proxies[index]
+                .update(is_current.then_some(table), fallbacks.as_ref())
+                .await;
             self.check(index, updated).await;
         }
         if self.serving().is_some_and(|proxy| proxy.table.is_none()) {
@@ -133,7 +142,7 @@ impl Supervisor {
         if self.serving().is_some() || self.start_at <= Instant::now() {
             errors = self.ports.bind(settings, &self.config.engine.containers).await;
             self.start().await;
-            self.hand_over(table).await;
+            self.hand_over(table, fallbacks.as_ref()).await;
         }
         if self.serving().is_none() && self.start_delay > CHECK_INTERVAL {
             // In a crash loop, clients should be refused and try another node.
@@ -194,7 +203,7 @@ impl Supervisor {
     }
 
     /// Gives the newest process the table and the sockets. Only then do the others stop accepting.
-    async fn hand_over(&mut self, table: &IngressTable) {
+    async fn hand_over(&mut self, table: &IngressTable, fallbacks: Option<&BTreeSet<String>>) {
         let Some(newest) = self.proxies.iter().rposition(|proxy| !proxy.status.retiring) else {
             return;
         };
@@ -204,7 +213,7 @@ impl Supervisor {
         }
         let handed = async {
             if proxy.table.is_none() {
-                proxy.update(Some(table)).await?;
+                proxy.update(Some(table), fallbacks).await?;
             }
             proxy.listen(&self.ports).await
         };

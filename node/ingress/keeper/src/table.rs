@@ -105,6 +105,5 @@ fn backend(entry: &BackendEntry) -> Option<Backend> {
         service: entry.service.to_string(),
         address: entry.address.into(),
         h2c: entry.protocol == HttpProtocol::H2c,
-        fallback: entry.state == BackendState::Fallback,
     })
 }

@@ -1,7 +1,7 @@
 //! What a proxy serves.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -18,6 +18,8 @@ pub struct Update {
     /// By task id.
     pub backends: BTreeMap<String, Option<Backend>>,
     pub certificates: BTreeMap<String, Option<Pem>>,
+    /// The tasks that get requests only while no other of their service accepts connections. `None` keeps them.
+    pub fallbacks: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,9 +108,6 @@ pub struct Backend {
     pub address: SocketAddr,
     #[serde(default)]
     pub h2c: bool,
-    /// Gets requests only while no other backend of its service accepts connections.
-    #[serde(default)]
-    pub fallback: bool,
 }
 
 /// A private key and its certificate chain.

@@ -21,6 +21,7 @@ pub struct Entries {
     departed: Vec<Departed>,
     certificates: BTreeMap<String, Certificate>,
     backends: BTreeMap<String, (protocol::Backend, Arc<Backend>)>,
+    fallbacks: BTreeSet<String>,
     /// Each request holds its backend, so one that is still alive is busy.
     removed: Vec<(String, Weak<Backend>)>,
     services: BTreeMap<String, Arc<Service>>,
@@ -53,6 +54,9 @@ impl Entries {
         }
         if let Some(settings) = update.settings {
             self.settings = settings;
+        }
+        if let Some(fallbacks) = update.fallbacks {
+            self.fallbacks = fallbacks;
         }
         for (name, host) in update.hosts {
             self.set_host(name, host);
@@ -177,9 +181,9 @@ impl Entries {
 
     fn table(&mut self) -> Table {
         let mut backends = HashMap::<&str, Arc<Backends>>::new();
-        for (entry, backend) in self.backends.values() {
+        for (task, (entry, backend)) in &self.backends {
             let of_service = Arc::make_mut(backends.entry(&entry.service).or_default());
-            match entry.fallback {
+            match self.fallbacks.contains(task) {
                 true => of_service.fallback.push(backend.clone()),
                 false => of_service.ready.push(backend.clone()),
             }

@@ -61,7 +61,7 @@ fn create(c: &Cluster, name: &str, options: &str) {
     c.hosts[0].docker_ok(&[words(&line), vec![SERVER]].concat());
 }
 
-fn enable(c: &Cluster) {
+pub fn enable(c: &Cluster) {
     // No route here orders a certificate.
     let settings = json!({"ACMEDirectory": "https://127.0.0.1:1/unused"});
     let response = c.hosts[0].api("POST", "/shoal/ingress/enable", Some(&settings));

@@ -4,6 +4,7 @@ use super::claims::is_routed;
 use super::proxies::proxy_nodes;
 use crate::network_entries::health;
 use crate::task::{is_desired, is_over};
+use shoal_node_core_network::overlay::is_impaired;
 use shoal_raft_objects::ingress_entry::{BackendEntry, BackendState};
 use shoal_raft_objects::labels::{self, HTTP_HOST, HTTP_PORT, HTTP_PROTOCOL};
 use shoal_raft_objects::{Network, NodeId, NodeState, Service, Task, TaskState};
@@ -26,7 +27,6 @@ pub fn backend(state: &State, task: &Task) -> Option<BackendEntry> {
     {
         return None;
     }
-    let health = health(node);
     Some(BackendEntry {
         task: task.id.clone(),
         service: task.service_id.clone(),
@@ -35,7 +35,7 @@ pub fn backend(state: &State, task: &Task) -> Option<BackendEntry> {
         protocol: labels::http_protocol(&task.service.labels).ok()?,
         state: match is_desired(task) {
             false => BackendState::Draining,
-            true if health.lost || health.isolated || health.degraded => BackendState::Fallback,
+            true if is_impaired(&health(node)) => BackendState::Fallback,
             true => BackendState::Ready,
         },
     })

@@ -6,12 +6,12 @@ use super::entries::{Entries, Mac};
 use super::ingress::Ingress;
 use super::known::{Known, NetworkEntries};
 use super::names::Names;
-use super::paths::{Path, Paths};
+use super::paths::Paths;
 use super::plan::{OverlayPlan, Segment, frame};
-use super::preference::Preference;
+use super::preference::{Avoided, Preference, candidates};
 use super::probes::{self, Probe};
 use shoal_raft_objects::network_entry::EndpointEntry;
-use shoal_raft_objects::{NetworkEntry, NodeId, ServiceId, TaskId};
+use shoal_raft_objects::{NetworkEntry, NetworkId, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub struct Layout {
     tasks: BTreeMap<ServiceId, BTreeSet<TaskId>>,
     plan: OverlayPlan,
     names: Names,
-    unreachable: BTreeSet<Path>,
+    avoided: Avoided,
     /// Two groups want the same at the moment. Whose it is once one of them goes is found by making all anew.
     crowded: bool,
 }
@@ -73,7 +73,7 @@ impl Layout {
             tasks: BTreeMap::new(),
             plan: OverlayPlan::default(),
             names: Names::new(),
-            unreachable: BTreeSet::new(),
+            avoided: Avoided::default(),
             crowded: false,
         };
         layout.remake();
@@ -105,14 +105,39 @@ impl Layout {
             .is_some_and(|own| own.isolated)
     }
 
-    /// Replaces the paths whose tasks are a last resort. Returns whether plan and names may have changed.
-    pub fn avoid(&mut self, unreachable: BTreeSet<Path>) -> bool {
-        let differs = self.unreachable != unreachable;
+    /// Replaces the findings of this node's probes. Returns whether plan and names may have changed.
+    pub fn avoid(&mut self, avoided: Avoided) -> bool {
+        let differs = self.avoided != avoided;
         if differs {
-            self.unreachable = unreachable;
+            self.avoided = avoided;
             self.remake();
         }
         differs
+    }
+
+    /// Lists the running tasks on the ingress network whose service has better ones. Reads all entries.
+    pub fn outranked_tasks(&self) -> BTreeSet<&TaskId> {
+        let Some(ingress) = &self.plan.ingress else {
+            return BTreeSet::new();
+        };
+        let (preference, network) = (self.preference(), NetworkId::from(ingress.network.as_str()));
+        let mut outranked = BTreeSet::new();
+        for tasks in self.tasks.values() {
+            let tasks = Vec::from_iter(tasks.iter().filter_map(|task| preference.known.endpoint(task)));
+            outranked.extend(candidates(&network, &tasks).map(|task| &task.task));
+            for task in preference.select(&network, &tasks) {
+                outranked.remove(&task.task);
+            }
+        }
+        outranked
+    }
+
+    fn preference(&self) -> Preference<'_> {
+        Preference {
+            me: &self.me,
+            known: Known(&self.network_entries),
+            avoided: &self.avoided,
+        }
     }
 
     /// Plain containers of this node.
@@ -216,12 +241,7 @@ impl Layout {
                 (known.service(id), network_entries.collect())
             }
         };
-        let preference = Preference {
-            me: &self.me,
-            known,
-            unreachable: &self.unreachable,
-        };
-        Entries::of(&self.plan, preference, service, &tasks)
+        Entries::of(&self.plan, self.preference(), service, &tasks)
     }
 
     /// Brings plan and names from what groups added before to what they add now. False when two want the same.

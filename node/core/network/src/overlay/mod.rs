@@ -29,7 +29,9 @@ mod paths;
 mod plan;
 mod preference;
 mod probes;
+mod stalls;
 mod tunnel;
+mod verdicts;
 
 pub use balance::{Balance, Target, Vip};
 pub use findings::Findings;
@@ -40,9 +42,11 @@ pub use monitor::Monitor;
 pub use names::{Name, Names};
 pub use paths::{BeaconPlan, Evidence, HostProbe, Path, Paths, Ping};
 pub use plan::{Fenced, OverlayPlan, Problem, Segment};
+pub use preference::{Avoided, is_impaired};
 pub use probes::{Outcome, Probe, Station};
 pub use shoal_raft_objects::network_entry::EndpointEntry;
 pub use shoal_raft_objects::{Attachment, Condition, NodeId};
+pub use stalls::Stalls;
 pub use tunnel::{Key, Tunnel, port as tunnel_port, tunnel_name, write_key};
 
 use crate::netplan::LINK_NAME_BYTES_MAX;

@@ -3,24 +3,18 @@
 //! It counts rounds and not time, so a stalled daemon concludes nothing. A round has at most 45 paths, in any cluster.
 
 use super::paths::{Path, Paths};
+use super::verdicts::{ROTATING, ROTATING_SUSPECT, Verdicts, rotate};
 use shoal_raft_objects::{Condition, ConditionKind, NodeId};
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
+use std::collections::BTreeSet;
 
-/// Paths per round, taken in turn from all paths, and from the broken ones.
-const ROTATING: usize = 8;
-const ROTATING_BROKEN: usize = 4;
-/// Consecutive rounds after which a path counts as broken, and as repaired.
-const ROUNDS_TO_FAIL: usize = 4;
-const ROUNDS_TO_RECOVER: usize = 2;
+/// Consecutive rounds with a working path that end this node's isolation.
+const ROUNDS_TO_RECONNECT: usize = 2;
 /// Nodes in one warning.
 const NAMED_NODES_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub struct Monitor {
-    broken: BTreeMap<Path, ()>,
-    /// Consecutive rounds whose result contradicts a path's state.
-    changing: BTreeMap<Path, usize>,
+    verdicts: Verdicts<Path>,
     cursor: Option<Path>,
     broken_cursor: Option<Path>,
     /// A plain path that worked in the last round. It is probed again, so that a run of dead peers does not look like isolation.
@@ -42,21 +36,18 @@ impl Monitor {
     /// Chooses the paths of the next round.
     pub fn next_round(&mut self, paths: &Paths) -> BTreeSet<Path> {
         let exists = |path: &Path| paths.remotes.contains_key(path);
-        self.broken.retain(|path, _| exists(path));
-        self.changing.retain(|path, _| exists(path));
+        let mut round = self.verdicts.begin_round(exists);
         self.isolated &= paths
             .remotes
             .iter()
             .any(|(path, remote)| !path.encrypted && !remote.lost);
-        let mut round: BTreeSet<Path> = self
-            .changing
-            .keys()
-            .take(ROTATING * ROUNDS_TO_FAIL)
-            .cloned()
-            .collect();
         round.extend(self.anchor.clone().filter(exists));
         round.extend(rotate(&paths.remotes, &mut self.cursor, ROTATING));
-        round.extend(rotate(&self.broken, &mut self.broken_cursor, ROTATING_BROKEN));
+        round.extend(rotate(
+            &self.verdicts.failed,
+            &mut self.broken_cursor,
+            ROTATING_SUSPECT,
+        ));
         round
     }
 
@@ -64,22 +55,22 @@ impl Monitor {
     /// other. `cross_checked` says that they did, just before this round.
     pub fn record(&mut self, results: &[(Path, bool)], cross_checked: bool) -> Vec<NodeId> {
         for (path, works) in results {
-            self.record_path(path, *works);
+            self.verdicts.record(path, *works);
         }
         let plain = || results.iter().filter(|(path, _)| !path.encrypted);
         self.anchor = plain().find(|(_, works)| *works).map(|(path, _)| path.clone());
         if self.anchor.is_some() {
             self.connected_rounds = self.connected_rounds.saturating_add(1);
-            if self.isolated && self.connected_rounds >= ROUNDS_TO_RECOVER {
+            if self.isolated && self.connected_rounds >= ROUNDS_TO_RECONNECT {
                 // The fault was here, and the rotation would take long to clear every path.
                 self.isolated = false;
-                self.broken.retain(|path, _| path.encrypted);
-                self.changing.clear();
+                self.verdicts.failed.retain(|path, _| path.encrypted);
+                self.verdicts.changing.clear();
             }
             return Vec::new();
         }
         self.connected_rounds = 0;
-        let silent = plain().filter(|(path, _)| self.broken.contains_key(path));
+        let silent = plain().filter(|(path, _)| self.verdicts.failed.contains_key(path));
         let silent: Vec<NodeId> = silent.map(|(path, _)| path.node.clone()).collect();
         if silent.len() < 2 {
             return Vec::new();
@@ -88,24 +79,8 @@ impl Monitor {
         if self.isolated { Vec::new() } else { silent }
     }
 
-    fn record_path(&mut self, path: &Path, works: bool) {
-        let rounds = self.changing.remove(path).unwrap_or(0) + 1;
-        match (self.broken.contains_key(path), works) {
-            (false, true) | (true, false) => {}
-            (false, false) if rounds >= ROUNDS_TO_FAIL => {
-                self.broken.insert(path.clone(), ());
-            }
-            (true, true) if rounds >= ROUNDS_TO_RECOVER => {
-                self.broken.remove(path);
-            }
-            _ => {
-                self.changing.insert(path.clone(), rounds);
-            }
-        }
-    }
-
     pub fn broken_paths(&self) -> BTreeSet<Path> {
-        self.broken.keys().cloned().collect()
+        self.verdicts.failed.keys().cloned().collect()
     }
 
     pub fn condition(&self, paths: &Paths) -> Option<Condition> {
@@ -124,7 +99,8 @@ impl Monitor {
             return Some(condition.message);
         }
         let mut remotes = self
-            .broken
+            .verdicts
+            .failed
             .keys()
             .filter_map(|path| paths.remotes.get(path))
             .filter(|remote| !remote.lost);
@@ -147,18 +123,6 @@ impl Monitor {
 }
 
 const REMEDY: &str = "check that firewalls let the port pass in both directions (`shoal swarm up` opens the hosts' own), and run `shoal network doctor`";
-
-/// Returns up to `count` keys after the cursor, wrapping around, and advances it.
-fn rotate<V>(all: &BTreeMap<Path, V>, cursor: &mut Option<Path>, count: usize) -> Vec<Path> {
-    let after = all.range((cursor.take().map_or(Unbounded, Excluded), Unbounded));
-    let next: Vec<Path> = after
-        .chain(all)
-        .take(count.min(all.len()))
-        .map(|(path, _)| path.clone())
-        .collect();
-    *cursor = next.last().cloned();
-    next
-}
 
 #[cfg(test)]
 mod tests {

@@ -80,9 +80,17 @@ pub(super) struct Remote {
     pub addr: String,
     pub port: u16,
     pub lost: bool,
+    pub echoes: bool,
+    pub silent: bool,
     pub tasks: Vec<Ping>,
     /// Addressed to this node, so that the other node's kernel routes it back over the ingress network.
     pub echo: Option<Ping>,
+}
+
+impl Remote {
+    pub fn beacon(&self, node: &NodeId) -> Option<Station> {
+        Some((beacon_mac(node), self.addr.parse().ok()?))
+    }
 }
 
 /// The paths that this node can test, whatever the other node's build.
@@ -164,18 +172,15 @@ impl Paths {
                 segment.port
             },
             lost: peer.lost,
+            echoes: peer.echoes,
+            silent: peer.silent,
             ..Remote::default()
         })
     }
 
     /// Lists the beacons of the nodes that share a network with this one.
     pub fn beacons(&self) -> BTreeMap<NodeId, Station> {
-        let beacon = |(path, remote): (&Path, &Remote)| {
-            Some((
-                path.node.clone(),
-                (beacon_mac(&path.node), remote.addr.parse().ok()?),
-            ))
-        };
+        let beacon = |(path, remote): (&Path, &Remote)| Some((path.node.clone(), remote.beacon(&path.node)?));
         self.remotes.iter().filter_map(beacon).collect()
     }
 
@@ -184,9 +189,8 @@ impl Paths {
         let Some(remote) = self.remotes.get(path) else {
             return HostProbe::default();
         };
-        let address = remote.addr.parse::<Ipv4Addr>().ok().filter(|_| !path.encrypted);
         HostProbe {
-            beacon: address.map(|address| (beacon_mac(&path.node), address)),
+            beacon: remote.beacon(&path.node).filter(|_| !path.encrypted),
             pings: remote.echo.iter().chain(&remote.tasks).cloned().collect(),
         }
     }

@@ -1,27 +1,51 @@
-//! Chooses the tasks of a service that this node sends new requests to.
+//! Chooses the tasks of a service that this node sends new requests to: for the kernel's balancer, for names and for the proxy.
 //!
 //! A task is never excluded, only outranked, so a wrong suspicion cannot leave a service without an endpoint.
 
 use super::known::Known;
 use super::paths::Path;
-use shoal_raft_objects::network_entry::EndpointEntry;
+use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry};
 use shoal_raft_objects::{NetworkId, NodeId};
 use std::collections::BTreeSet;
 
+/// The findings of this node's own probes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Avoided {
+    pub broken: BTreeSet<Path>,
+    pub stalled: BTreeSet<NodeId>,
+}
+
 /// The reasons to avoid a task, the strongest first. The lowest rank is preferred.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     unreachable: bool,
     lost: bool,
+    stalled: bool,
     degraded: bool,
+}
+
+impl Rank {
+    /// As far as the managers know.
+    fn of(peer: &PeerEntry) -> Self {
+        Self {
+            unreachable: peer.isolated,
+            lost: peer.lost,
+            stalled: false,
+            degraded: peer.degraded,
+        }
+    }
+}
+
+/// Whether every other node ranks this one's tasks below those of a healthy node, whatever its own probes find.
+pub fn is_impaired(peer: &PeerEntry) -> bool {
+    Rank::of(peer) != Rank::default()
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Preference<'a> {
     pub me: &'a NodeId,
     pub known: Known<'a>,
-    /// Found by this node's own probes.
-    pub unreachable: &'a BTreeSet<Path>,
+    pub avoided: &'a Avoided,
 }
 
 impl Preference<'_> {
@@ -30,25 +54,21 @@ impl Preference<'_> {
         let encrypted = self.known.network(network).is_some_and(|n| n.spec.encrypted());
         let isolated = self.known.peer(self.me).is_some_and(|own| own.isolated);
         let rank = |task: &EndpointEntry| {
-            let peer = self.known.peer(&task.node);
+            let reported = self.known.peer(&task.node).map(Rank::of).unwrap_or_default();
             let is_remote = task.node != *self.me;
             let path = Path {
                 node: task.node.clone(),
                 encrypted,
             };
-            let is_cut =
-                isolated || peer.is_some_and(|peer| peer.isolated) || self.unreachable.contains(&path);
+            let is_cut = isolated || reported.unreachable || self.avoided.broken.contains(&path);
             Rank {
                 unreachable: is_remote && is_cut,
                 lost: !task.live,
-                degraded: peer.is_some_and(|peer| peer.degraded),
+                stalled: self.avoided.stalled.contains(&task.node),
+                ..reported
             }
         };
-        let ranked: Vec<(Rank, &'t EndpointEntry)> = tasks
-            .iter()
-            .filter(|task| is_running(task) && task.attachments.iter().any(|a| a.network == *network))
-            .map(|task| (rank(task), *task))
-            .collect();
+        let ranked = Vec::from_iter(candidates(network, tasks).map(|task| (rank(task), task)));
         let best = ranked.iter().map(|(rank, _)| *rank).min();
         let equals = ranked.into_iter().filter(|(rank, _)| Some(*rank) == best);
         let mut selected: Vec<_> = equals.map(|(_, task)| task).collect();
@@ -58,6 +78,18 @@ impl Preference<'_> {
         }
         selected
     }
+}
+
+/// The tasks that may get requests on `network`.
+pub(super) fn candidates<'t>(
+    network: &NetworkId,
+    tasks: &[&'t EndpointEntry],
+) -> impl Iterator<Item = &'t EndpointEntry> {
+    let is_on = move |task: &EndpointEntry| task.attachments.iter().any(|a| a.network == *network);
+    tasks
+        .iter()
+        .copied()
+        .filter(move |task| is_running(task) && is_on(task))
 }
 
 /// Whether the task is healthy and wanted, as far as its node last reported.

@@ -345,7 +345,7 @@ fn a_network_with_ipv6_has_everything_in_both_families() {
 /// The view of `n1`, with the task `tN` on each node `nN` in the given state.
 fn layout_with(states: [&str; 3]) -> Layout {
     let mut entries = network_entries();
-    let mut broken = std::collections::BTreeSet::new();
+    let mut avoided = Avoided::default();
     for (n, state) in (1_u8..).zip(states) {
         let node = format!("n{n}");
         let mut peer = peer(&node, &format!("192.0.2.{n}"), &format!("10.0.0.{}", n + 1));
@@ -360,8 +360,11 @@ fn layout_with(states: [&str; 3]) -> Layout {
             task.unattended = state == "silent";
             (peer.lost, task.fallback) = (state == "lost", state == "lost");
         }
+        if state == "stalled" {
+            avoided.stalled.insert(node.as_str().into());
+        }
         if state.starts_with("cut") {
-            broken.insert(Path {
+            avoided.broken.insert(Path {
                 node: node.as_str().into(),
                 encrypted: state == "cut tunnel",
             });
@@ -369,12 +372,12 @@ fn layout_with(states: [&str; 3]) -> Layout {
         entries.extend([peer, task].map(|entry| (entry.key(), entry)));
     }
     let mut layout = Layout::of("abcdef01", &"n1".into(), shared(&entries));
-    layout.avoid(broken);
+    layout.avoid(avoided);
     layout
 }
 
 #[test]
-fn addresses_ports_and_names_use_the_best_tasks() {
+fn addresses_ports_names_and_the_proxy_use_the_best_tasks() {
     for (states, expected) in [
         (["ok", "degraded", "lost"], vec![11]),
         (["stopped", "degraded", "lost"], vec![12]),
@@ -387,6 +390,9 @@ fn addresses_ports_and_names_use_the_best_tasks() {
         (["stopped", "silent", "lost"], vec![12]),
         (["isolated", "ok", "ok"], vec![11]),
         (["ok", "cut tunnel", "cut"], vec![11, 12]),
+        (["degraded", "stalled", "stalled"], vec![11]),
+        (["stopped", "stalled", "lost"], vec![12]),
+        (["stopped", "stalled", "cut"], vec![12]),
     ] {
         let layout = layout_with(states);
         let on = |net: u8| Vec::from_iter(expected.iter().map(|last: &u8| IpAddr::from([10, 0, net, *last])));
@@ -400,6 +406,14 @@ fn addresses_ports_and_names_use_the_best_tasks() {
             "{states:?}"
         );
         assert_eq!(led(&ingress.balance, Vip::Port(6, 8080)), on(0), "{states:?}");
+        let outranked = layout.outranked_tasks();
+        for (n, state) in (1_u8..).zip(states) {
+            assert_eq!(
+                outranked.iter().any(|task| task.as_str() == format!("t{n}")),
+                state != "stopped" && !expected.contains(&(10 + n)),
+                "{states:?}"
+            );
+        }
         let names = &layout.names()["mesh"];
         assert_eq!(
             Vec::from_iter(names["tasks.web"].addresses.clone()),

@@ -33,7 +33,7 @@ pub use other_engines::dockerd_runs;
 pub use reattach::BridgePort;
 pub use sub::{Sub, SubKind};
 pub use traffic::Traffic;
-pub use underlay::host_interfaces;
+pub use underlay::{host_interfaces, permanent_macs};
 pub use veth::Veth;
 pub use watch::LinkWatch;
 

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use shoal_node_core_network::underlay::Interface;
 
-use super::{CONTAINERS_GROUP, Links, used};
+use super::{CONTAINERS_GROUP, FILTER_SKIP_STATS, LINK_HEAD_BYTES, Links, used};
 use crate::error::Result;
-use crate::netlink::{Family, Socket};
+use crate::netlink::{Family, Request, Socket};
+
+const IFLA_PERM_ADDRESS: u16 = 54;
 
 /// Lists the interfaces that have an address or a route. Routes over several interfaces belong to one without a name.
 pub fn host_interfaces() -> Result<Vec<Interface>> {
@@ -33,4 +35,24 @@ pub fn host_interfaces() -> Result<Vec<Interface>> {
         })
     }));
     Ok(interfaces)
+}
+
+/// Lists the addresses that the host's network cards came with. Virtual interfaces have none.
+pub fn permanent_macs() -> Result<Vec<[u8; 6]>> {
+    let list = |request: &mut Request| {
+        request.begin(libc::RTM_GETLINK, 0, &[0; LINK_HEAD_BYTES]);
+        request.put_u32(libc::IFLA_EXT_MASK, FILTER_SKIP_STATS);
+    };
+    let links = Socket::open_here(Family::Route)?.dump(list, "list interfaces")?;
+    let mut macs: Vec<[u8; 6]> = links
+        .iter()
+        .filter_map(|link| {
+            link.attributes(LINK_HEAD_BYTES)
+                .get(IFLA_PERM_ADDRESS)?
+                .try_into()
+                .ok()
+        })
+        .collect();
+    macs.sort_unstable();
+    Ok(macs)
 }

@@ -10,6 +10,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType};
 use shoal_node_core_network::overlay::BeaconPlan;
 
+use super::echo::Responder;
 use super::links::{CREATE, VXLAN_ID, VXLAN_LEARNING, VXLAN_LOCAL, VXLAN_PORT, is_here};
 use crate::error::{Error, Result};
 use crate::links::{self, LINK_HEAD_BYTES, UP, link_head};
@@ -30,21 +31,35 @@ const SENDER_SECONDS: u32 = 30;
 const ARP: [u8; 9] = [8, 6, 0, 1, 8, 0, 6, 4, 0];
 const ARP_REQUEST: u8 = 1;
 const ARP_REPLY: u8 = 2;
+/// More than a socket's buffer holds. A flood must not keep its reader from a deadline.
+pub(super) const FRAMES_MAX: usize = 1024;
 
 #[derive(Debug)]
 pub struct Beacon {
     netns: Netns,
+    responder: Responder,
 }
 
 impl Beacon {
     /// Creates the namespace. Nothing answers before [`Beacon::configure`].
     pub fn create() -> Result<Beacon> {
-        Netns::create().map(|netns| Beacon { netns })
+        Netns::create().and_then(Self::of)
     }
 
     /// Takes over the beacon of an earlier daemon.
     pub fn of_fd(fd: OwnedFd) -> Result<Beacon> {
-        Netns::of_fd(fd).map(|netns| Beacon { netns })
+        Netns::of_fd(fd).and_then(Self::of)
+    }
+
+    fn of(netns: Netns) -> Result<Beacon> {
+        let responder = Responder::start(&netns)?;
+        Ok(Beacon { netns, responder })
+    }
+
+    /// Returns the socket on which a shim replies to echo requests.
+    pub fn echo_socket(&self) -> Result<OwnedFd> {
+        let socket = self.responder.socket.try_clone();
+        socket.map_err(|e| Error::io("duplicate the socket for echo requests", e))
     }
 
     /// Returns a descriptor that keeps the beacon alive.
@@ -128,13 +143,21 @@ impl Beacon {
 
     /// Opens a socket for [`replies`].
     pub(super) fn listen(&self) -> Result<OwnedFd> {
-        let arp = std::num::NonZeroU32::new((libc::ETH_P_ARP as u16).to_be().into()).map(Protocol::from_raw);
-        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        self.netns.visit(|| {
-            rustix::net::socket_with(AddressFamily::PACKET, SocketType::RAW, flags, arp)
-                .map_err(|e| Error::io("open a packet socket on the beacon", e))
-        })
+        self.listen_for(libc::ETH_P_ARP as u16)
     }
+
+    pub(super) fn listen_for(&self, ether_type: u16) -> Result<OwnedFd> {
+        packet_socket(&self.netns, SocketType::RAW, ether_type)
+    }
+}
+
+pub(super) fn packet_socket(netns: &Netns, kind: SocketType, ether_type: u16) -> Result<OwnedFd> {
+    let protocol = std::num::NonZeroU32::new(ether_type.to_be().into()).map(Protocol::from_raw);
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    netns.visit(|| {
+        rustix::net::socket_with(AddressFamily::PACKET, kind, flags, protocol)
+            .map_err(|e| Error::io("open a packet socket on the beacon", e))
+    })
 }
 
 /// Opens a socket for requests.
@@ -148,24 +171,18 @@ pub(super) fn sender(own: &BeaconPlan) -> Result<UdpSocket> {
 
 /// Builds the UDP payload of a request from one beacon to another. It has no sender IP address, so the reply needs no route.
 pub(super) fn request(source: [u8; 6], target: [u8; 6]) -> Vec<u8> {
-    let parts: [&[u8]; 9] = [
-        &[8, 0, 0, 0],
-        &(VNI << 8).to_be_bytes(),
-        &target,
-        &source,
-        &ARP,
-        &[ARP_REQUEST],
-        &source,
-        &[0; 10],
-        &ADDRESS.octets(),
-    ];
+    let parts: [&[u8]; 5] = [&ARP, &[ARP_REQUEST], &source, &[0; 10], &ADDRESS.octets()];
+    frame(source, target, &parts.concat())
+}
+
+/// Builds the UDP payload of any frame between beacons. `body` begins with the EtherType.
+pub(super) fn frame(source: [u8; 6], target: [u8; 6], body: &[u8]) -> Vec<u8> {
+    let parts: [&[u8]; 5] = [&[8, 0, 0, 0], &(VNI << 8).to_be_bytes(), &target, &source, body];
     parts.concat()
 }
 
 /// Returns the sender and the receiver of each reply that is waiting.
 pub(super) fn replies(socket: &OwnedFd) -> impl Iterator<Item = ([u8; 6], [u8; 6])> {
-    /// More than the socket's buffer holds. A flood must not keep the caller from its deadline.
-    const FRAMES_MAX: usize = 1024;
     let frames = std::iter::from_fn(move || {
         let mut frame = [0_u8; 28];
         rustix::net::recv(socket, &mut frame, RecvFlags::empty()).ok()?;

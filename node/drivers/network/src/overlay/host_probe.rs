@@ -11,9 +11,9 @@ use super::probe::Pinger;
 use crate::error::Result;
 
 /// With 20 % loss in each direction, all attempts fail once in 165 rounds.
-const ATTEMPTS: u32 = 5;
+pub(super) const ATTEMPTS: u32 = 5;
 /// Packets for dead hosts wait for ARP, and fill their socket's buffer meanwhile.
-const HOSTS_PER_SOCKET: usize = 32;
+pub(super) const HOSTS_PER_SOCKET: usize = 32;
 
 /// Returns whether each host replied within `timeout`; `None` if there was nothing to send to it. Other beacons reply to this
 /// node's `own`. Works in the calling thread's network namespace.

@@ -10,6 +10,7 @@ mod beacon;
 mod bypass;
 mod change;
 mod data_path;
+mod echo;
 mod follow;
 mod host_probe;
 mod inside;
@@ -30,6 +31,7 @@ pub(crate) mod table;
 mod tunnel;
 
 use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
 
 use parking_lot::Mutex;
 use shoal_node_core_network::overlay::{Key, OverlayPlan, link_prefixes};
@@ -45,6 +47,7 @@ use tunnel::Path;
 
 pub use beacon::Beacon;
 pub use bypass::Port;
+pub use echo::find_stalled;
 pub use host_probe::probe_hosts;
 pub use inside::{Inside, answer_over};
 pub use interface::InterfaceSettings;
@@ -116,6 +119,16 @@ impl Overlays {
     /// The public key of this host's encrypted path; nothing where the kernel has no such path.
     pub fn key(&self) -> Option<Key> {
         self.path.lock().public_key()
+    }
+
+    /// Returns a descriptor with the private key for the next daemon, unless the kernel keeps that.
+    pub fn export_key(&self) -> Result<Option<OwnedFd>> {
+        self.path.lock().export()
+    }
+
+    /// Continues with a key that an earlier daemon has exported. Call it before [`Self::key`].
+    pub fn adopt_key(&self, fd: OwnedFd) -> Result<()> {
+        self.path.lock().adopt(fd)
     }
 
     /// For a host that has left its cluster, once nothing of it is there any more.

@@ -4,8 +4,11 @@ use super::{Current, OverlayNetworks};
 use crate::table::NetworkTable;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
-use shoal_node_core_network::overlay::{BeaconPlan, Condition, Evidence, HostProbe, Layout, NodeId, Paths};
-use shoal_node_drivers_network::overlay::{Beacon, probe_hosts};
+use shoal_node_core_network::overlay::{
+    Avoided, BeaconPlan, Condition, Evidence, HostProbe, Layout, NodeId, Paths,
+};
+use shoal_node_drivers_network::overlay::{Beacon, find_stalled, probe_hosts};
+use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +20,8 @@ pub(super) struct DataPath {
     beacon: Mutex<OwnBeacon>,
     condition: watch::Sender<Option<Condition>>,
     warning: Mutex<Option<String>>,
+    /// Signals that the ranking of tasks may have changed.
+    pub ranking: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -42,14 +47,22 @@ impl Current {
         let compute = || Arc::new(self.layout.as_ref().map(Layout::paths).unwrap_or_default());
         self.paths.get_or_insert_with(compute).clone()
     }
+
+    pub(super) fn avoided(&self) -> Avoided {
+        Avoided {
+            broken: self.monitor.broken_paths(),
+            stalled: self.stalls.nodes(),
+        }
+    }
 }
 
 impl NetworkTable {
-    /// Returns the descriptor with which a task's shim keeps this node's beacon answering while the daemon is away.
-    pub fn beacon(&self) -> Result<OwnedFd> {
+    /// Returns the namespace and the echo socket with which a task's shim keeps this node's beacon answering while the daemon
+    /// is away.
+    pub fn beacon(&self) -> Result<(OwnedFd, OwnedFd)> {
         let mut own = self.inner.overlay.data_path.beacon.lock();
         own.get_or_create()
-            .and_then(Beacon::try_clone_fd)
+            .and_then(|beacon| Ok((beacon.try_clone_fd()?, beacon.echo_socket()?)))
             .map_err(Error::internal)
     }
 
@@ -75,20 +88,77 @@ impl OverlayNetworks {
         self.0.inner.overlay.data_path.condition.subscribe()
     }
 
-    /// Runs one round of probes, and routes requests around the broken paths. Blocks. `cross_checked` and the result are those of
-    /// `Monitor::record`.
-    pub fn check_paths(&self, cross_checked: bool, timeout: Duration) -> Result<Vec<NodeId>> {
+    /// Lists the tasks that the proxy uses only as a last resort; `None` until the cluster's networks are known.
+    pub fn outranked_tasks(&self) -> Option<BTreeSet<String>> {
+        let now = self.0.inner.overlay.now.lock();
+        let tasks = now.layout.as_ref()?.outranked_tasks();
+        Some(tasks.into_iter().map(ToString::to_string).collect())
+    }
+
+    /// Signals that those tasks may have changed.
+    pub fn ranking_changes(&self) -> watch::Receiver<()> {
+        self.0.inner.overlay.data_path.ranking.subscribe()
+    }
+
+    /// Runs one round of probes, and routes requests around broken paths and stalled hosts. Blocks. `is_assigned`: a manager has
+    /// sent this daemon its tasks. `cross_checked` and the result are those of `Monitor::record`.
+    pub fn check_paths(
+        &self,
+        is_assigned: bool,
+        cross_checked: bool,
+        timeout: Duration,
+    ) -> Result<Vec<NodeId>> {
         let state = &self.0.inner.overlay;
-        self.configure_beacon();
+        // After a reboot, a new beacon must not vouch for tasks whose end no manager has learned of.
+        if is_assigned || self.has_adopted_beacon() {
+            self.configure_beacon();
+        }
         let paths = state.now.lock().paths();
-        self.check_in_background(&paths);
+        if is_assigned {
+            self.check_in_background(&paths);
+        }
         let round = state.now.lock().monitor.next_round(&paths);
         let probes = round.into_iter().map(|path| (paths.path_probe(&path), path));
-        let results = self.send_probes(probes, timeout)?;
+        // Side by side, since each may wait for its whole timeout.
+        let results = std::thread::scope(|scope| {
+            let stalls =
+                std::thread::Builder::new().spawn_scoped(scope, || self.check_stalls(&paths, timeout));
+            if let Err(error) = stalls {
+                tracing::debug!(%error, "could not start sending echo requests");
+            }
+            self.send_probes(probes, timeout)
+        })?;
         let silent = state.now.lock().monitor.record(&results, cross_checked);
         self.report_paths();
-        self.avoid_broken_paths()?;
+        self.apply_findings()?;
         Ok(silent)
+    }
+
+    fn has_adopted_beacon(&self) -> bool {
+        let own = self.0.inner.overlay.data_path.beacon.lock();
+        own.beacon.as_deref().is_some_and(Beacon::has_interface)
+    }
+
+    fn check_stalls(&self, paths: &Paths, timeout: Duration) {
+        let state = &self.0.inner.overlay;
+        let round = state.now.lock().stalls.next_round(paths);
+        let Some((beacon, plan)) = self.own_beacon().filter(|_| !round.is_empty()) else {
+            return;
+        };
+        let hosts = Vec::from_iter(round.values().copied());
+        let results = find_stalled(&beacon, plan, &hosts, timeout)
+            .inspect_err(|error| tracing::debug!(%error, "could not send echo requests"));
+        let (before, after) = {
+            let stalls = &mut state.now.lock().stalls;
+            let before = stalls.nodes();
+            for (node, is_stalled) in round.keys().zip(results.unwrap_or_default()) {
+                stalls.record(node, is_stalled);
+            }
+            (before, stalls.nodes())
+        };
+        for node in after.difference(&before) {
+            tracing::warn!(%node, "could not reach any process of a node whose kernel replies; avoiding its tasks");
+        }
     }
 
     /// Tests whether the tasks of these nodes are alive. Nodes that cannot be probed from here are left out. Blocks.
@@ -167,18 +237,19 @@ impl OverlayNetworks {
         }
     }
 
-    fn avoid_broken_paths(&self) -> Result<()> {
+    fn apply_findings(&self) -> Result<()> {
         let state = &self.0.inner.overlay;
         let _turn = state.applying.lock();
         let plan = {
             let mut now = state.now.lock();
-            let broken = now.monitor.broken_paths();
-            if !now.layout.as_mut().is_some_and(|layout| layout.avoid(broken)) {
+            let avoided = now.avoided();
+            if !now.layout.as_mut().is_some_and(|layout| layout.avoid(avoided)) {
                 return Ok(());
             }
             now.updates += 1;
             now.plan().cloned().unwrap_or_default()
         };
+        state.data_path.ranking.send_replace(());
         let done = self.0.apply(&plan, false, false);
         state.now.lock().stale |= done.is_err();
         self.0.put_names(None);

@@ -22,12 +22,14 @@ use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_network::overlay::{
     self, Attachment, Changes, EndpointEntry, Findings, Layout, Monitor, NetworkUpdate, OverlayPlan, Paths,
+    Stalls,
 };
 use shoal_node_drivers_network::Error as DriverError;
 use shoal_node_drivers_network::overlay::{Overlays, Port};
 use shoal_node_metrics::{Counter, counter};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::os::fd::OwnedFd;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -71,6 +73,7 @@ struct Current {
     inside: HashMap<String, Arc<ContainerRules>>,
     read_at: Option<Instant>,
     monitor: Monitor,
+    stalls: Stalls,
     findings: Findings,
     /// Computed from the layout on demand.
     paths: Option<Arc<Paths>>,
@@ -94,9 +97,10 @@ impl Current {
                 let mut layout = Layout::of(sid, &node, network_entries);
                 if self.layout.is_none() || node.is_empty() {
                     self.monitor = Monitor::new(layout.is_isolated());
+                    self.stalls = Stalls::default();
                     self.findings = Findings::default();
                 }
-                layout.avoid(self.monitor.broken_paths());
+                layout.avoid(self.avoided());
                 self.layout = Some(layout);
                 None
             }
@@ -142,6 +146,9 @@ impl OverlayNetworks {
         let is_check = matches!(&update, NetworkUpdate::Changed(entries) if entries.is_empty());
         let is_whole = matches!(&update, NetworkUpdate::Whole(..));
         let (plan, changes, recheck) = state.now.lock().receive(&table.inner.sid, update);
+        if !is_check {
+            state.data_path.ranking.send_replace(());
+        }
         if changes.is_none() {
             let beacons = state.now.lock().paths().beacons();
             *state.node_addresses.lock() = beacons.into_values().map(|(_, address)| address).collect();
@@ -215,6 +222,13 @@ impl OverlayNetworks {
         key.as_ref().map(overlay::write_key).unwrap_or_default()
     }
 
+    /// The permanent MAC addresses of this host. Blocks.
+    pub fn permanent_macs(&self) -> Vec<[u8; 6]> {
+        shoal_node_drivers_network::permanent_macs()
+            .inspect_err(|error| tracing::warn!(%error, "could not read the host's MAC addresses"))
+            .unwrap_or_default()
+    }
+
     /// Replaces the key, after the host has left its cluster.
     pub fn forget_key(&self) -> Result<()> {
         self.0.inner.overlay.driver.forget_key().map_err(Error::internal)
@@ -243,6 +257,15 @@ impl OverlayNetwork {
 }
 
 impl NetworkTable {
+    /// Returns the descriptor with which a task's shim keeps the tunnel's key for the next daemon, unless the kernel keeps it.
+    pub fn tunnel_key(&self) -> Result<Option<OwnedFd>> {
+        self.inner.overlay.driver.export_key().map_err(Error::internal)
+    }
+
+    pub fn adopt_tunnel_key(&self, fd: OwnedFd) -> Result<()> {
+        self.inner.overlay.driver.adopt_key(fd).map_err(Error::internal)
+    }
+
     pub(crate) fn ingress_plan(&self) -> Option<Arc<shoal_node_core_network::overlay::Ingress>> {
         self.inner.overlay.now.lock().plan()?.ingress.clone()
     }

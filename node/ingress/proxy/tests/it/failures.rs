@@ -3,7 +3,7 @@
 use crate::clients::*;
 use crate::proxy::*;
 use crate::tasks::{bound, scripted, task, task_on};
-use shoal_node_ingress_protocol::{Backend, Request};
+use shoal_node_ingress_protocol::Request;
 
 fn post() -> String {
     head("POST", "/", "Content-Length: 2\n") + "hi"
@@ -27,14 +27,9 @@ async fn a_failed_connect_moves_on_to_another_task() {
 async fn tasks_take_turns_and_a_fallback_comes_last() {
     let mut proxy = Proxy::start(&[task("a"), task("b")]).await;
     proxy
-        .set_backend(
-            "2",
-            backend("web", task("c")).map(|backend| Backend {
-                fallback: true,
-                ..backend
-            }),
-        )
+        .update(|update| update.fallbacks = Some(["2".into()].into()))
         .await;
+    proxy.set_backend("2", backend("web", task("c"))).await;
     let (mut sender, mut seen) = (proxy.http2().await, String::new());
     for _ in 0..6 {
         seen.push_str(&fetch(&mut sender, request("/")).await);

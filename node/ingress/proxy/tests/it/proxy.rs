@@ -42,6 +42,7 @@ impl Proxy {
                 .map(|(id, task)| (id.to_string(), backend("web", *task)))
                 .collect(),
             certificates: [("shop".into(), Some(pem))].into(),
+            fallbacks: None,
         };
         let bind = |_| TcpListener::bind("127.0.0.1:0").unwrap().into();
         Self::launch(table, roots, (0..2).map(bind).collect()).await
@@ -157,7 +158,6 @@ pub fn backend(service: &str, address: SocketAddr) -> Option<Backend> {
         service: service.into(),
         address,
         h2c: false,
-        fallback: false,
     })
 }
 

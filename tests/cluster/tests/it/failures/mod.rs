@@ -10,4 +10,5 @@ mod node_fault;
 mod processes;
 mod returning;
 mod undisturbed;
+mod unresponsive;
 mod without_managers;

@@ -2,14 +2,17 @@
 //! the same protocol spoken by a thread of this daemon. Never anything else: without either there is no key, and without
 //! a key no encrypted network is applied.
 //!
-//! The private key is in this process and, with the kernel's WireGuard, in the kernel: on no disk, in no message. A daemon
-//! that starts again takes up what the kernel has, so that nothing is interrupted; else each start makes a new one.
+//! The private key is in this process, and in the kernel's WireGuard or else in memory that the tasks' shims hold: on no disk,
+//! in no message. A daemon that starts again takes it from there, so that the other nodes still know it; else it makes a new one.
 
 mod kernel;
 mod translate;
 mod user;
 
+use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
 
 use boringtun::x25519::{PublicKey, StaticSecret};
 use shoal_node_core_network::overlay::{Key, Tunnel, tunnel_name};
@@ -30,6 +33,8 @@ const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
 pub(super) struct Path {
     link: String,
     secret: StaticSecret,
+    /// The file in memory by which shims keep that key. Once there is one, no other key is adopted.
+    exported: Option<File>,
     kind: Kind,
 }
 
@@ -69,6 +74,7 @@ impl Path {
         Ok(Path {
             link,
             secret: kept.map_or_else(fresh, Ok)?,
+            exported: None,
             kind,
         })
     }
@@ -81,6 +87,38 @@ impl Path {
         }
     }
 
+    /// Returns a descriptor for [`Self::adopt`], unless the kernel keeps the key.
+    pub fn export(&mut self) -> Result<Option<OwnedFd>> {
+        if !matches!(self.kind, Kind::User(_)) {
+            return Ok(None);
+        }
+        let mut export = || -> std::io::Result<OwnedFd> {
+            if let Some(file) = &self.exported {
+                return Ok(file.try_clone()?.into());
+            }
+            let file = File::from(rustix::fs::memfd_create(
+                "tunnel-key",
+                rustix::fs::MemfdFlags::CLOEXEC,
+            )?);
+            file.write_all_at(&self.secret.to_bytes(), 0)?;
+            Ok(self.exported.insert(file).try_clone()?.into())
+        };
+        export()
+            .map(Some)
+            .map_err(|e| Error::io("keep the tunnel's key in memory", e))
+    }
+
+    /// Continues with the key of an earlier daemon, unless this one's is in use.
+    pub fn adopt(&mut self, fd: OwnedFd) -> Result<()> {
+        if matches!(self.kind, Kind::User(None)) && self.exported.is_none() {
+            let (file, mut bytes) = (File::from(fd), [0; 32]);
+            file.read_exact_at(&mut bytes, 0)
+                .map_err(|e| Error::io("read the tunnel's key", e))?;
+            (self.secret, self.exported) = (StaticSecret::from(bytes), Some(file));
+        }
+        Ok(())
+    }
+
     pub fn set_node_address(&self, address: Option<Ipv4Addr>) {
         if let Kind::User(Some(running)) = &self.kind {
             running.translate_to(address.filter(|_| is_detached()));
@@ -89,7 +127,7 @@ impl Path {
 
     /// For a node that left its cluster: who knew the old key is nobody to it any more.
     pub fn forget(&mut self) -> Result<()> {
-        self.secret = fresh()?;
+        (self.secret, self.exported) = (fresh()?, None);
         if let Kind::User(running) = &mut self.kind {
             *running = None;
         }

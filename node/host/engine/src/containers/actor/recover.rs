@@ -53,7 +53,7 @@ impl Actor {
             }) => {
                 let pid = i32::try_from(running.pid).unwrap_or(0);
                 self.services.volumes().locate(&self.record.mount_points()).await;
-                self.restore_beacon(&shim).await;
+                self.restore_data_path(&shim).await;
                 let sockets = stored_fds::restore(&shim, &self.record.id, stored_fds::RESOLVER).await;
                 self.services.networks().readopt(
                     self.record.endpoint_request(),

@@ -2,13 +2,15 @@
 
 use super::Actor;
 use crate::state::Owner;
-use shoal_node_drivers_shim::{Error, Shim};
+use shoal_node_drivers_shim::{ECHO_FDS, Error, Shim};
 use std::os::fd::OwnedFd;
 
 /// The resolver's sockets, in which queries wait for the next daemon.
 pub(super) const RESOLVER: &str = "resolver";
 /// The namespace of the node's beacon, which shows other nodes that a task is alive here.
 const BEACON: &str = "beacon";
+/// The private key of the daemon's own WireGuard. Other nodes could learn a new one only from a manager.
+const TUNNEL_KEY: &str = "tunnel-key";
 
 impl Actor {
     /// Called when the container gets a process or a network.
@@ -16,17 +18,44 @@ impl Actor {
         self.store(RESOLVER, self.services.networks().resolver_fds(&self.record.id));
         if self.record.owner() == Owner::Cluster {
             // The periodic probes log why there is none.
-            self.store(BEACON, Vec::from_iter(self.services.networks().beacon().ok()));
+            if let Ok((namespace, echo)) = self.services.networks().beacon() {
+                self.store(BEACON, vec![namespace]);
+                self.store(ECHO_FDS, vec![echo]);
+            }
+            self.store_tunnel_key();
         }
     }
 
-    /// Takes the node's beacon back from the shim of a task.
-    pub(super) async fn restore_beacon(&mut self, shim: &Shim) {
-        if self.record.owner() == Owner::Cluster
-            && let Some(fd) = restore(shim, &self.record.id, BEACON).await.pop()
+    /// Works in the background, because the key is locked while the cluster's networks are applied.
+    fn store_tunnel_key(&self) {
+        let Some(process) = &self.process else { return };
+        let (shim, id) = (process.shim.clone(), self.record.id.clone());
+        let networks = self.services.networks().clone();
+        tokio::spawn(async move {
+            match tokio::task::spawn_blocking(move || networks.tunnel_key()).await {
+                Ok(Ok(Some(key))) => store(shim, id, TUNNEL_KEY, vec![key]).await,
+                Ok(Err(error)) => {
+                    tracing::warn!(id, %error, "could not store the tunnel's key in a task's shim")
+                }
+                Ok(Ok(None)) | Err(_) => {}
+            }
+        });
+    }
+
+    /// Takes the node's beacon and its tunnel's key back from the shim of a task.
+    pub(super) async fn restore_data_path(&mut self, shim: &Shim) {
+        if self.record.owner() != Owner::Cluster {
+            return;
+        }
+        if let Some(fd) = restore(shim, &self.record.id, BEACON).await.pop()
             && let Err(error) = self.services.networks().adopt_beacon(fd)
         {
             tracing::warn!(id = self.record.id, %error, "could not restore the beacon from a task's shim");
+        }
+        if let Some(fd) = restore(shim, &self.record.id, TUNNEL_KEY).await.pop()
+            && let Err(error) = self.services.networks().adopt_tunnel_key(fd)
+        {
+            tracing::warn!(id = self.record.id, %error, "could not restore the tunnel's key from a task's shim");
         }
     }
 
@@ -35,13 +64,14 @@ impl Actor {
         let Some(process) = self.process.as_ref().filter(|_| !fds.is_empty()) else {
             return;
         };
-        let (shim, id) = (process.shim.clone(), self.record.id.clone());
-        tokio::spawn(async move {
-            // Normal for an old shim and for a container that exits at once.
-            if let Err(error) = shim.store_fds(name, &fds).await {
-                tracing::debug!(id, name, %error, "could not store descriptors in a container's shim");
-            }
-        });
+        tokio::spawn(store(process.shim.clone(), self.record.id.clone(), name, fds));
+    }
+}
+
+async fn store(shim: Shim, id: String, name: &'static str, fds: Vec<OwnedFd>) {
+    // Normal for an old shim and for a container that exits at once.
+    if let Err(error) = shim.store_fds(name, &fds).await {
+        tracing::debug!(id, name, %error, "could not store descriptors in a container's shim");
     }
 }
 
