@@ -67,6 +67,10 @@ pub trait Swarm: Send + Sync + 'static {
     async fn start_replicas(&self, _service: &str) -> Result<()> {
         Err(crate::Error::not_implemented("starting replicas"))
     }
+    /// Makes this machine the node whose disk it has, in place of the machine that the managers know.
+    async fn take_over(&self) -> Result<()> {
+        Err(crate::Error::not_implemented("taking over a node"))
+    }
     /// Names a manager's new address. It is used only after mutual TLS has verified it.
     fn suggest_manager(&self, _node: String, _addr: std::net::SocketAddr) -> Result<()> {
         Err(crate::Error::not_implemented("locating managers"))

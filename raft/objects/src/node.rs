@@ -122,6 +122,14 @@ pub struct Boot {
     pub id: String,
     /// The address of the last other machine that showed the node's key, and when, by the swarm's clock. Set by managers.
     pub refused: Option<(String, Time)>,
+    /// The same for a machine that waits for a user's confirmation.
+    pub waiting: Option<(String, Time)>,
+    /// From the firmware; empty if it is unknown.
+    pub product_uuid: String,
+    /// The permanent addresses of its network cards.
+    pub macs: Vec<[u8; 6]>,
+    /// A user has confirmed that this machine replaces the node's former one. Never stored.
+    pub takes_over: bool,
 }
 
 /// The IPv4 network around a node. Each list is sorted, and in CIDR notation.

@@ -28,6 +28,7 @@ pub(super) fn routes() -> Routes {
         .route("/shoal/swarm/managers", post(suggest_managers))
         .route("/shoal/swarm/restore", post(restore))
         .route("/shoal/swarm/start-replicas", post(start_replicas))
+        .route("/shoal/swarm/take-over", post(take_over))
 }
 
 async fn inspect(State(api): Api) -> Answer {
@@ -83,6 +84,11 @@ async fn suggest_managers(State(api): Api, headers: HeaderMap, body: Body) -> An
 
 async fn start_replicas(State(api): Api, params: Params) -> Answer {
     api.swarm.start_replicas(params.get("service")).await?;
+    Ok(reply::ok())
+}
+
+async fn take_over(State(api): Api) -> Answer {
+    api.swarm.take_over().await?;
     Ok(reply::ok())
 }
 

@@ -9,6 +9,7 @@ mod lock;
 pub mod role;
 mod spec;
 mod start_replicas;
+mod take_over;
 mod up;
 mod update;
 mod upgrade;
@@ -108,6 +109,7 @@ pub fn leaves() -> Vec<Leaf> {
         join_token::leaf(),
         update::leaf(),
         start_replicas::leaf(),
+        take_over::leaf(),
         lock::unlock_leaf(),
         lock::key_leaf(),
         ca::leaf(),

@@ -32,6 +32,8 @@ use tonic::transport::Channel;
 
 /// A manager that does not answer a good-bye does not keep a node from leaving.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Outlasts the managers' search for the former machine, and a retry.
+const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Tasks prepared, started, stopped or removed at a time.
 const PERMITS: usize = 32;
 /// How long a stopping agent waits for containers that are being created, started or removed.
@@ -73,6 +75,7 @@ pub struct Agent {
     shared: Arc<Shared>,
     managers: Arc<Managers>,
     renew: Arc<Notify>,
+    takes_over: watch::Sender<bool>,
     connected: watch::Receiver<bool>,
     channel: watch::Receiver<Option<Channel>>,
     removed: watch::Receiver<Option<String>>,
@@ -117,6 +120,7 @@ impl Agent {
         });
         let worker = Worker::start(shared.clone(), SavedTasks::new(&config.state_dir), stop.clone());
         let renew = Arc::new(Notify::new());
+        let takes_over = watch::Sender::new(false);
         let (leaving, restarting) = (CancellationToken::new(), CancellationToken::new());
         let (connected, is_connected) = watch::channel(false);
         let (removed, is_removed) = watch::channel(None);
@@ -184,6 +188,7 @@ impl Agent {
             images_addr: config.images_addr,
             data_path_addr: config.data_path_addr,
             renew: renew.clone(),
+            takes_over: takes_over.subscribe(),
             connected,
             channel,
             dial_back: config.dial_back,
@@ -203,6 +208,7 @@ impl Agent {
             shared,
             managers,
             renew,
+            takes_over,
             connected: is_connected,
             channel: open_channel,
             removed: is_removed,
@@ -267,6 +273,27 @@ impl Agent {
     /// Starts those of a service that only lack a user's confirmation.
     pub async fn start_replicas(&self, service: &str) -> Result<(), String> {
         self.shared.isolation.confirm(service).await
+    }
+
+    /// Says why the managers make this machine wait, if they take it for a possible clone.
+    pub fn refusal(&self) -> Option<String> {
+        self.shared.isolation.refusal()
+    }
+
+    /// Confirms that this machine replaces the one that the managers know as this node, and waits for a session. The
+    /// confirmation ends with the call, so the call must not be dropped.
+    pub async fn take_over(&self) -> Result<(), String> {
+        let mut connected = self.connected();
+        self.takes_over.send_replace(true);
+        let admitted = tokio::time::timeout(TAKE_OVER_TIMEOUT, connected.wait_for(|is| *is));
+        let is_admitted = admitted.await.is_ok_and(|result| result.is_ok());
+        self.takes_over.send_replace(false);
+        if is_admitted {
+            return Ok(());
+        }
+        let why = self.removed.borrow().clone().or_else(|| self.refusal());
+        let why = why.unwrap_or_else(|| "no manager with a quorum responds".into());
+        Err(format!("could not take over the node: {why}"))
     }
 
     /// Asks for a new certificate now.

@@ -24,6 +24,7 @@ pub(crate) struct Isolation {
     /// When the current search for a session began, and how long an election may make it take.
     search: Mutex<Option<(Instant, Duration)>>,
     waiting: Mutex<BTreeMap<TaskId, Waiting>>,
+    refusal: Mutex<Option<String>>,
 }
 
 impl Isolation {
@@ -32,13 +33,20 @@ impl Isolation {
     }
 
     /// A manager takes this machine for a clone, so it must not act on its own.
-    pub fn record_refusal(&self) {
+    pub fn record_refusal(&self, why: &str) {
+        *self.refusal.lock() = Some(why.to_owned());
         if let Some((since, _)) = &mut *self.search.lock() {
             *since = Instant::now();
         }
     }
 
+    /// The reason, in that manager's words.
+    pub fn refusal(&self) -> Option<String> {
+        self.refusal.lock().clone()
+    }
+
     pub fn end_search(&self) {
+        *self.refusal.lock() = None;
         *self.search.lock() = None;
         self.waiting.lock().clear();
     }

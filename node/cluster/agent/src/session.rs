@@ -53,6 +53,8 @@ pub(crate) struct Session {
     pub images_addr: watch::Receiver<Option<String>>,
     pub data_path_addr: watch::Receiver<String>,
     pub renew: Arc<Notify>,
+    /// True while a user's `swarm take-over` waits.
+    pub takes_over: watch::Receiver<bool>,
     /// True while a manager has greeted and not gone.
     pub connected: watch::Sender<bool>,
     /// The channel to that manager.
@@ -84,8 +86,10 @@ impl Session {
         let known = self.managers.get().cluster;
         let mut dialer = Dialer::new(Search::new(Timing::of_spec(&known.cluster.spec, known.nodes)));
         let mut renewed = self.credentials.renewed();
+        let mut takes_over = self.takes_over.clone();
         loop {
             renewed.mark_unchanged();
+            takes_over.mark_unchanged();
             let described = self.describe(&host);
             self.shared.isolation.begin_search(dialer.isolated_after());
             let found = tokio::select! {
@@ -93,6 +97,10 @@ impl Session {
                 _ = self.last_message() => None,
                 // The attempts under way have the old certificate.
                 Ok(()) = renewed.changed() => {
+                    dialer.reset();
+                    continue;
+                }
+                Ok(()) = takes_over.changed() => {
                     dialer.reset();
                     continue;
                 }
@@ -151,7 +159,7 @@ impl Session {
                 return false;
             }
             if status.code() == tonic::Code::AlreadyExists {
-                self.shared.isolation.record_refusal();
+                self.shared.isolation.record_refusal(status.message());
             }
             // The certificate is void: of another role than the node's by now, perhaps.
             if status.code() == tonic::Code::PermissionDenied {
@@ -243,11 +251,8 @@ impl Session {
         description.issuer_public_key = issuer.public_key;
         description.trust_root = self.credentials.root_pem();
         description.set_feature_level(FeatureLevel::CURRENT);
-        description
-            .boot
-            .get_or_insert_default()
-            .id
-            .clone_from(&self.managers.boot);
+        let boot = description.boot.get_or_insert_default();
+        (boot.id, boot.takes_over) = (self.managers.boot.clone(), *self.takes_over.borrow());
         description.data_path_addr = self.data_path_addr.borrow().clone();
         description.images_addr = self.images_addr.borrow().clone().unwrap_or_default();
         // Only maps with keys that are no strings can fail to encode, and there is none in a description.

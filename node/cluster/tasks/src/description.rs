@@ -122,9 +122,16 @@ async fn read(runner: &TaskRunner) -> NodeDescription {
     let engine = runner.clone();
     let stored = tokio::task::spawn_blocking(move || {
         let held = [image::held(&engine.images), engine.inventory.held_volumes()].concat();
-        (held, engine.overlays.key(), engine.overlays.underlay())
+        let product_uuid = std::fs::read_to_string("/sys/class/dmi/id/product_uuid").unwrap_or_default();
+        // The agent adds the boot's id.
+        let boot = shoal_raft_objects::node::Boot {
+            product_uuid: product_uuid.trim().to_lowercase(),
+            macs: engine.overlays.permanent_macs(),
+            ..Default::default()
+        };
+        (held, engine.overlays.key(), engine.overlays.underlay(), boot)
     });
-    let (mut held, data_path_key, underlay) = stored.await.unwrap_or_default();
+    let (mut held, data_path_key, underlay, boot) = stored.await.unwrap_or_default();
     held.sort_unstable();
     let gpus = run_options::offered_gpus(info.discovered_devices.iter().map(|device| device.id.as_str()));
     NodeDescription {
@@ -141,6 +148,7 @@ async fn read(runner: &TaskRunner) -> NodeDescription {
         generic: runner.generic.iter().cloned().chain(gpus).collect(),
         data_path_key,
         underlay: underlay.map(Box::new),
+        boot: Some(Box::new(boot)),
         ..NodeDescription::default()
     }
 }

@@ -264,6 +264,8 @@ pub static RULES: &[Rule] = &[
         .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](../operate/backup-files.md#api)"),
     post("/shoal/swarm/start-replicas", "swarm", "start-replicas", Admin)
         .doc("service", "starts this node's replicas with data [without the managers](../operate/failures.md#without-managers)"),
+    post("/shoal/swarm/take-over", "swarm", "take-over", Admin)
+        .doc("", "makes this machine [the node whose disk it has](../operate/recovery.md#a-cloned-node)"),
 
     get("/plugins", "plugin", "list", Admin),
     get("/shoal/plugins/remote", "plugin", "resolve", Admin).doc("remote", "returns the digest, configuration and privileges of a [plugin](../operate/plugins.md#plugins-in-a-swarm) in its registry"),

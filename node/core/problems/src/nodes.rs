@@ -4,7 +4,7 @@ use crate::codes::*;
 use crate::host;
 use shoal_api_types::durations::human;
 use shoal_api_types::problems::Problem;
-use shoal_node_core_cluster::liveness::SHUT_DOWN;
+use shoal_node_core_cluster::liveness::{SHUT_DOWN, waiting_machine};
 use shoal_raft_objects::{Availability, Node, NodeId, NodeState, Now};
 use shoal_raft_store::State;
 use std::time::Duration;
@@ -86,6 +86,15 @@ pub(crate) fn problems(
 }
 
 fn cloned(node: &Node, now: Now) -> Option<Problem> {
+    if let Some(addr) = waiting_machine(node, now.clock) {
+        let reason =
+            format!("another machine at {addr} has this node's disk or a copy of it, and runs no tasks");
+        return Some(Problem {
+            hint: "if it replaces the node's machine, run shoal swarm take-over on it; otherwise delete it"
+                .into(),
+            ..host::about(NODE_CLONED.0, NODE_CLONED.because(reason))
+        });
+    }
     let (addr, at) = node.description.boot.as_ref()?.refused.as_ref()?;
     let reason = format!("a second machine at {addr} has this node's key, and was refused");
     (now.clock.since(*at) < CLONE_NOTICE).then(|| Problem {

@@ -4,7 +4,7 @@ use crate::across_nodes::{has, ok, words};
 use crate::conditions::await_text;
 use crate::problems::await_problem;
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::{Host, run_ok};
+use shoal_tests_harness::{Host, run, run_ok};
 use std::process::Command;
 
 /// A new host with the node's key and cluster state. Hosts share a kernel, so it has an engine id of its own.
@@ -70,26 +70,74 @@ fn a_clone_waits_while_the_original_daemon_restarts() {
     assert_eq!(c.pids(1), before);
 }
 
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_new_boot_is_admitted_at_any_address() {
-    let mut c = Cluster::form(1, 1);
-    let mut copy = copy_of(&mut c, 1);
-    // Other inodes make another boot.
-    c.hosts[0].crash();
-    let reboot = "cp -a swarm new && rm -r swarm && mv new swarm";
+/// Other inodes make another boot.
+fn reboot(host: &mut Host) {
+    host.crash();
+    let script = "cp -a swarm new && rm -r swarm && mv new swarm";
     run_ok(
         Command::new("sh")
-            .args(["-c", reboot])
-            .current_dir(c.hosts[0].data_root()),
+            .args(["-c", script])
+            .current_dir(host.data_root()),
     );
-    c.hosts[0].start();
+    host.start();
+}
+
+fn await_waiting(c: &Cluster, copy: &Host) {
+    await_text("shoal swarm take-over", true, || {
+        ok(copy, "info -f {{.Warnings}}")
+    });
+    await_text("shoal swarm take-over", true, || {
+        String::from_utf8_lossy(&run(&mut c.hosts[0].shoal_command(&["status"])).stdout).into_owned()
+    });
+    assert_eq!(ok(copy, "ps -q"), "");
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_clone_does_not_replace_an_absent_original() {
+    let mut c = Cluster::form(1, 1);
+    c.sleepers(
+        0,
+        "db",
+        1,
+        &words("--constraint node.role==worker --mount src=data,dst=/data"),
+    );
+    let mut copy = copy_of(&mut c, 1);
+    c.world.set_link(&c.hosts[1], false);
+    copy.start();
+    await_waiting(&c, &copy);
+
+    c.hosts[1].crash();
+    c.world.set_link(&c.hosts[1], true);
+    reboot(&mut c.hosts[1]);
+    await_refused(&copy);
+    await_text("db.1", true, || ok(&c.hosts[1], "ps"));
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn another_machine_becomes_the_node_by_one_command() {
+    let mut c = Cluster::form(1, 1);
+    let mut copy = copy_of(&mut c, 1);
+    reboot(&mut c.hosts[0]);
     c.sleepers(0, "before", 2, &words("--replicas-max-per-node 1"));
 
     c.world.set_link(&c.hosts[1], false);
     c.hosts[1].crash();
     copy.start();
+    await_waiting(&c, &copy);
+    assert!(
+        !run(&mut copy.shoal_command(&words("swarm take-over")))
+            .status
+            .success()
+    );
+    run_ok(&mut copy.shoal_command(&words("swarm take-over --force")));
+    await_problem(&c.hosts[0], "node-cloned", false);
     c.sleepers(0, "after", 2, &words("--replicas-max-per-node 1"));
     has(&ok(&copy, "ps"), "after");
     assert!(!copy.log().contains("key still responds"));
+
+    c.world.set_link(&c.hosts[1], true);
+    c.hosts[1].start();
+    await_refused(&c.hosts[1]);
 }

@@ -67,6 +67,7 @@ pub(super) async fn admit(
             }
         }
     }
+    let must_wait = !is_clone && !boot::may_succeed(&state, rival, reported, addr);
     let record = ledger.change(|state| {
         // The caller tries several managers at once, so the response may have been its own.
         let is_same = |id: &str| id == boot::id(&rival.description);
@@ -76,9 +77,15 @@ pub(super) async fn admit(
         else {
             return Ok((Vec::new(), false));
         };
-        let mut changed = Node::clone(known);
+        let (mut changed, now) = (Node::clone(known), ledger.now().clock);
         match &mut changed.description.boot {
-            Some(stored) if is_clone => stored.refused = Some((addr.to_owned(), ledger.now().clock)),
+            Some(stored) if is_clone => {
+                (stored.refused, stored.waiting) = (Some((addr.to_owned(), now)), None)
+            }
+            Some(stored) if must_wait && boot::is_waiting_recorded(stored, now) => {
+                return Ok((Vec::new(), false));
+            }
+            Some(stored) if must_wait => stored.waiting = Some((addr.to_owned(), now)),
             stored => *stored = boot::admitted(reported),
         }
         changed.mark_changed();
@@ -91,6 +98,13 @@ pub(super) async fn admit(
     if record.await.map_err(unavailable)? {
         tracing::warn!(%node, addr, "refused a second machine with a node's key");
         return Err(removed::duplicate(rival.display_name(), &rival.status.addr));
+    }
+    if must_wait {
+        return Err(Status::already_exists(format!(
+            "this machine has the disk of node {}, which last ran on another machine at {}, so it runs no tasks; if it replaces that machine, run \"shoal swarm take-over\" here",
+            rival.display_name(),
+            rival.status.addr
+        )));
     }
     check_boot(&ledger.current().await.map_err(unavailable)?, node, caller)
 }

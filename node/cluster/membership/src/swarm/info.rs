@@ -28,6 +28,7 @@ impl Swarm {
         warnings.extend(self.slow_disk_warning());
         if let Some(membership) = self.membership() {
             warnings.extend(membership.agent().iter().flat_map(|agent| agent.waiting_tasks()));
+            warnings.extend(membership.agent().and_then(|agent| agent.refusal()));
         }
         warnings
     }

@@ -265,6 +265,13 @@ impl shoal_api_backend::Swarm for Swarm {
         agent.start_replicas(service).await.map_err(Error::conflict)
     }
 
+    async fn take_over(&self) -> Result<()> {
+        let membership = self.membership().ok_or_else(|| self.no_membership())?;
+        let agent = membership.agent().ok_or_else(|| self.no_membership())?.clone();
+        let taken = tokio::spawn(async move { agent.take_over().await });
+        taken.await.map_err(Error::internal)?.map_err(Error::conflict)
+    }
+
     fn suggest_manager(&self, node: String, addr: std::net::SocketAddr) -> Result<()> {
         let membership = self.membership().ok_or_else(|| self.no_membership())?;
         let (node, addr) = (node.into(), addr.to_string());

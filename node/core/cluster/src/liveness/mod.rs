@@ -8,6 +8,7 @@ mod feed;
 mod silence;
 
 pub use shoal_node_core_session::Timing;
+pub use shoal_node_core_session::boot::waiting as waiting_machine;
 pub use silence::Silence;
 
 use crate::draft::Draft;

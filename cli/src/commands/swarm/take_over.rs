@@ -1,0 +1,35 @@
+//! `shoal swarm take-over`.
+
+use crate::leaf::{Leaf, Session};
+use crate::parse::*;
+use crate::terminal::{confirm, is_interactive};
+use anyhow::{Result, ensure};
+use clap::ArgMatches;
+use http::Method;
+use shoal_api_client::Body;
+
+const RISK: &str = "The node's replicas will continue on this machine's data. If this disk is a copy, what the former machine has\n\
+    written since then will be missing. Turn that machine off first: if it is only cut off, its replicas still run.";
+
+pub fn leaf() -> Leaf {
+    Leaf {
+        path: &["swarm", "take-over"],
+        also: &[],
+        about: "Make this machine the node whose disk it has, after a repair or a migration",
+        args: |c| c.arg(switch("force", "Do not ask for confirmation").short('f')),
+        run: |s, m| Box::pin(run(s, m)),
+    }
+}
+
+async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
+    eprintln!("{RISK}");
+    ensure!(
+        on(m, "force") || (is_interactive() && confirm("Take over the node?")?),
+        "nothing was changed: confirm it or pass --force"
+    );
+    s.client
+        .plain(Method::POST, "/shoal/swarm/take-over", Body::Empty)
+        .await?;
+    println!("This machine is now the node.");
+    Ok(0)
+}
