@@ -3,6 +3,7 @@
 use crate::draft::Draft;
 use crate::node_loss::Policy;
 use crate::orchestrator::update;
+use crate::replacement::lost;
 use crate::scheduler::filter::disk;
 use crate::scheduler::fit;
 use crate::step::earliest;
@@ -105,7 +106,8 @@ pub(crate) fn attribute_failures(draft: &mut Draft<'_>, service: &ServiceId) {
     }
 }
 
-/// Ends the tasks whose report will never come: their lease has expired, or their node is removed or down for a day.
+/// Ends the tasks whose report will never come: their lease has expired, their node is removed or down for a day, or
+/// their addresses are needed.
 pub(crate) fn abandon(
     draft: &mut Draft<'_>,
     service: &ServiceId,
@@ -152,6 +154,9 @@ fn orphaned_at(draft: &Draft<'_>, task: &Task) -> Option<Time> {
     let Some(node) = draft.state().node(&task.node_id) else {
         return Some(draft.now);
     };
+    if is_assigned(task) && lost::yields_addresses(draft.state(), task) {
+        return Some(draft.now);
+    }
     // A replica waits for ever. Global services would collect the tasks of every host that was ever discarded.
     let is_kept = task.attached.is_none() && is_desired(task) && (task.slot != 0 || !task.stranded);
     (node.status.state == NodeState::Down && is_assigned(task) && !is_kept)

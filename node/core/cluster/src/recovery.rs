@@ -1,7 +1,7 @@
 //! What becomes of a cluster's objects when one manager starts over with them.
 
 use crate::orchestrator::{depends, restart, slots, update};
-use crate::replacement::is_serving;
+use crate::replacement::{is_serving, version};
 use crate::task::{self, is_over, was_stopped};
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::node::ManagerStatus;
@@ -97,15 +97,15 @@ pub fn left_behind(state: &State) -> Vec<Write> {
         .collect()
 }
 
-/// Only its task shows which version a replica ran despite a paused update, of its own service or of a dependency. As a stopped
-/// task it makes that version start again.
+/// Only its task shows which version a replica ran despite an unfinished update, of its own service or of a dependency. As a
+/// stopped task it makes that version start again.
 fn keep_as_stopped(state: &State, task: &Task) -> Option<Write> {
     let service = state.service(&task.service_id)?;
     let is_needed = is_serving(task)
         && task.slot != 0
         && task.job_iteration.is_none()
-        && (update::kept_version(state, service, task.slot).is_some()
-            || depends::is_any_paused(state, service));
+        && version::last_task(state, task).is_some_and(|last| last.id == task.id)
+        && (version::after_stop(state, service, task).is_some() || depends::is_any_paused(state, service));
     is_needed.then(|| {
         let stopped = Task {
             // Its former node must not count as the place of its data.
@@ -123,6 +123,31 @@ fn keep_as_stopped(state: &State, task: &Task) -> Option<Write> {
         // An update cannot take a task off its node.
         Write::Create(stopped.into())
     })
+}
+
+/// The service with the version that its replicas ran, if an update had not completed any of them or had failed.
+pub fn working_version(state: &State, service: &Service) -> Service {
+    let all = slots(state.tasks_of_service(&service.id).cloned().collect());
+    let versions = all.iter().filter_map(|slot| {
+        let any = slot.newest()?;
+        version::last_task(state, any)?;
+        Some(version::after_stop(state, service, any))
+    });
+    let own = match update::is_paused(service) {
+        true => versions.flatten().next(),
+        false => versions.collect::<Option<Vec<_>>>().and_then(|mut all| all.pop()),
+    };
+    let mut working = service.clone();
+    // The labels stay: they have the protection of its data.
+    if let Some(own) = own {
+        (working.spec.task_template, working.image) = (own.spec.task_template, own.image);
+        if let Some(previous) = &service.previous_spec
+            && service.previous_spec_version == Some(own.spec_version)
+        {
+            working.spec.endpoint_spec.clone_from(&previous.endpoint_spec);
+        }
+    }
+    working
 }
 
 /// The tasks in which a one-off job, or a service that is not restarted, has done its work.

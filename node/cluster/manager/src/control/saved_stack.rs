@@ -13,9 +13,10 @@ use shoal_raft_objects::{
 };
 
 impl Control {
-    /// Creates a service of `saved` with the image that it had. Its networks, secrets and configs are created unless their
+    /// Creates a service of `saved` with the version and image that it ran. Its networks, secrets and configs are created unless their
     /// names exist. Returns whether it had completed work, which is not repeated.
     pub async fn recreate_service(&self, saved: &State, old: &Service) -> Result<bool> {
+        let old = &recovery::working_version(saved, old);
         let mut spec = old.spec.clone();
         for attachment in &mut spec.task_template.networks {
             if let Some(network) = saved.networks().get(&NetworkId::new(&attachment.target)) {

@@ -1,9 +1,9 @@
 //! A global service: one task on every node that qualifies.
 
 use super::slot::{self, Slot};
-use super::{Scene, restart, stopping, stranded, update};
+use super::{Scene, restart, update};
 use crate::constraint;
-use crate::replacement::{order, shut_down};
+use crate::replacement::{lost, order, shut_down, version};
 use crate::scheduler::filter::platform;
 use crate::step::earliest;
 use crate::task::{self, is_lost};
@@ -35,7 +35,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
     for node in nodes.iter() {
         if takes_new_task(service, node) && !occupied.contains(&node.id) && !scene.draft.is_full() {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
-            if let Some(earlier) = stopping::earlier_version(scene.draft.state(), service, &new) {
+            if let Some(earlier) = version::of_replica(scene.draft.state(), service, &new) {
                 new = task::new(&earlier, 0, node.id.clone(), scene.wall(), scene.ids);
             }
             order::hold_back(scene.draft.state(), &mut new);
@@ -94,7 +94,7 @@ pub(super) fn vacate(scene: &mut Scene<'_, '_>, service: &Service, task: &Task) 
         None => StopReason::NodeRemoved,
         Some(node) if node.spec.availability == Availability::Drain => StopReason::NodeDrained,
         Some(node) if is_lost(Some(node)) && constraint::satisfies(node, &service.spec.task_template) => {
-            stranded::set_aside(scene.draft, task);
+            lost::set_aside(scene.draft, service, task);
             return;
         }
         Some(_) => StopReason::Constraints,

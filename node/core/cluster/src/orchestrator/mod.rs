@@ -17,7 +17,6 @@ pub(crate) mod restart;
 pub mod runs;
 mod slot;
 pub mod stopping;
-mod stranded;
 pub(crate) mod update;
 
 pub use dirty::is_dirty;
@@ -27,7 +26,7 @@ pub(crate) use slot::{group as slots, replica_tasks};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::replacement::{self, Drains, shut_down};
+use crate::replacement::{self, Drains, lost, shut_down};
 use crate::step::earliest;
 use crate::task::is_over;
 use crate::{enforcer, reaper};
@@ -92,7 +91,7 @@ pub(crate) fn reconcile(
         return wake_at;
     };
     let mut wake_at = enforcer::abandon(draft, id, &mut memory.refusals);
-    stranded::settle(draft, &service);
+    wake_at = earliest(wake_at, lost::settle(draft, &service));
     enforcer::attribute_failures(draft, id);
     // No task is made, or stopped for another, before it is known which image the new one would run.
     if service.is_image_pending() && !service.stopped {
@@ -127,9 +126,6 @@ fn orchestrate(
         false => rebalance::advance(scene, service, &mut memory.balanced)?,
     };
     if service.stopped {
-        if update::stops_for_restore(scene, service) {
-            return ControlFlow::Break(());
-        }
         stopping::end_tasks(scene, service);
         return ControlFlow::Continue(wake_at);
     }

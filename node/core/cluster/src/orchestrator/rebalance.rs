@@ -2,9 +2,9 @@
 //!
 //! Each move is planned from the present state, and stored before its task is created.
 
-use super::{Scene, is_dirty, update};
-use crate::replacement::shut_down;
-use crate::scheduler::rebalance::{Planner, obstacle};
+use super::{Scene, Slot, is_dirty, update};
+use crate::replacement::{self, overlap};
+use crate::scheduler::rebalance::Planner;
 use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies};
 use shoal_api_types::swarm::{ModeKind, RebalanceMove, RebalancePlan, RebalanceState};
 use shoal_node_core_schedule::rebalance::{LABEL, automatic_after};
@@ -37,7 +37,7 @@ pub fn plan(state: &State, service: &Service, after: &[RebalanceMove]) -> Rebala
             .filter(|_| !is_running(service))
             .map(String::from)
     };
-    if let Some(obstacle) = obstacle(state, service).or_else(unsteady) {
+    if let Some(obstacle) = overlap::obstacle(state, service).or_else(unsteady) {
         return RebalancePlan {
             obstacle,
             ..Default::default()
@@ -91,11 +91,11 @@ pub(crate) fn note(state: &State, service: &Service) -> Option<String> {
     automatic_after(&service.spec).ok()??;
     Some(format!(
         "{LABEL}=auto has no effect: {}.",
-        obstacle(state, service)?
+        overlap::unasked_obstacle(state, service)?
     ))
 }
 
-pub(super) fn handover(service: &Service) -> Option<&Handover> {
+pub(crate) fn handover(service: &Service) -> Option<&Handover> {
     service.rebalance.as_ref()?.handover.as_ref()
 }
 
@@ -156,7 +156,7 @@ fn consider(
     });
     if *balanced == situation
         || would_fail_again
-        || obstacle(state, service).is_some()
+        || overlap::unasked_obstacle(state, service).is_some()
         || !state.managers_support(FeatureLevel::V3)
     {
         return Continue(wake_at);
@@ -218,9 +218,10 @@ fn next_move(scene: &mut Scene<'_, '_>, service: &Service, delay: Duration) -> F
     })
 }
 
-/// Creates the new task, watches it as an update would, and then stops the old one.
+/// Requests the new task, watches it as an update would, and then confirms it.
 fn follow(scene: &mut Scene<'_, '_>, service: &Service, handover: &Handover) -> Flow {
     let (state, now) = (scene.draft.state(), scene.now());
+    let slot = Slot::of(state, &service.id, handover.slot);
     let old = state
         .task(&handover.old)
         .filter(|old| is_alive(state, old))
@@ -242,7 +243,7 @@ fn follow(scene: &mut Scene<'_, '_>, service: &Service, handover: &Handover) -> 
             scene.ids,
         );
         new.id = handover.new.clone();
-        scene.draft.create_task(new);
+        replacement::request(scene, &slot, new, StopReason::Rebalanced);
         return Continue(None);
     };
     let runs = new.status.state == TaskState::Running;
@@ -269,8 +270,8 @@ fn follow(scene: &mut Scene<'_, '_>, service: &Service, handover: &Handover) -> 
     match old {
         _ if !runs => Continue(deadline),
         _ if proven_at > now => Continue(Some(proven_at)),
-        Some(old) => {
-            shut_down(scene.draft, &old, TaskState::Shutdown, StopReason::Rebalanced);
+        Some(_) => {
+            replacement::confirm(scene, &slot, &handover.new, StopReason::Rebalanced);
             Continue(None)
         }
         None => store(scene, service, |rebalance| {
@@ -285,15 +286,12 @@ fn stop(scene: &mut Scene<'_, '_>, service: &Service, why: &str) -> Flow {
     let state = scene.draft.state();
     if let Some(handover) = handover(service)
         && let Some(new) = state.task(&handover.new).filter(|new| !is_over(new)).cloned()
+        && (!is_assigned(&new)
+            || state
+                .task(&handover.old)
+                .is_some_and(|old| is_wanted(old) && is_alive(state, old)))
     {
-        if !is_assigned(&new) {
-            shut_down(scene.draft, &new, TaskState::Remove, StopReason::Rebalanced);
-        } else if state
-            .task(&handover.old)
-            .is_some_and(|old| is_wanted(old) && is_alive(state, old))
-        {
-            shut_down(scene.draft, &new, TaskState::Shutdown, StopReason::Rebalanced);
-        }
+        replacement::withdraw(scene.draft, &new, StopReason::Rebalanced);
     }
     store(scene, service, |rebalance| {
         rebalance.status.state = RebalanceState::Stopped;

@@ -1,9 +1,9 @@
 //! A replicated service: so many slots, wherever they fit.
 
 use super::slot::{self, Slot};
-use super::{Scene, growth, restart, stopping, update};
+use super::{Scene, growth, restart, update};
 use crate::moves::Reserved;
-use crate::replacement::{order, shut_down};
+use crate::replacement::{order, shut_down, version};
 use crate::step::earliest;
 use crate::task::{self};
 use shoal_raft_objects::{NodeId, Service, StopReason, TaskState, Time};
@@ -113,7 +113,7 @@ fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, taken: &BTreeSet<u64>,
             scene.wall(),
             scene.ids,
         );
-        if let Some(earlier) = stopping::earlier_version(scene.draft.state(), service, &new) {
+        if let Some(earlier) = version::of_replica(scene.draft.state(), service, &new) {
             new = task::new(&earlier, number, NodeId::default(), scene.wall(), scene.ids);
         }
         order::hold_back(scene.draft.state(), &mut new);

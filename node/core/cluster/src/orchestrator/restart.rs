@@ -1,16 +1,15 @@
 //! What ended is started again, as the restart policy says.
 
 use super::slot::Slot;
-use super::{Scene, nanos, stranded, update};
+use super::{Scene, update};
 use crate::node_loss::Policy;
-use crate::replacement::{self, order, shut_down};
+use crate::replacement::{self, order, shut_down, version};
 use crate::step::earliest;
 use crate::task::{self, is_on_lost_node, is_over};
 use crate::{constraint, enforcer};
-use shoal_node_core_host::task::local_restart::DELAY;
+use shoal_node_core_host::task::restart_rules::RestartRules;
 use shoal_node_core_host::task::shared_network;
 use shoal_node_core_schedule::cron;
-use shoal_raft_objects::service::{RestartCondition, UpdateState};
 use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,20 +35,15 @@ pub(crate) fn allowed(task: &Task) -> bool {
     {
         return false;
     }
-    let policy = task.spec.restart_policy.clone().unwrap_or_default();
-    match policy.condition() {
-        RestartCondition::None => return false,
-        RestartCondition::OnFailure if task.status.state == TaskState::Complete => return false,
-        RestartCondition::OnFailure | RestartCondition::Any => {}
-    }
     // A job that has completed is done, whatever the policy is.
     if task.job_iteration.is_some() && task.status.state == TaskState::Complete {
         return false;
     }
-    match policy.max_attempts {
-        None | Some(0) => true,
-        Some(max) => task.status.node_fault || task.restarts < max || window_is_over(task, task.meta.entered),
-    }
+    let rules = RestartRules::of(&task.spec);
+    rules.restarts(task.status.state)
+        && (task.status.node_fault
+            || rules.has_attempt(task.restarts)
+            || window_is_over(task, task.meta.entered))
 }
 
 /// Replaces every task of the slot that has ended, and every one that may not stay where it is. Returns a drain's deadline.
@@ -77,7 +71,7 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
             shut_down(scene.draft, old, TaskState::Shutdown, reason);
         } else if !lost {
             scene.draft.desire(old, TaskState::Shutdown, None);
-        } else if !stranded::set_aside(scene.draft, old) {
+        } else if !replacement::lost::set_aside(scene.draft, service, old) {
             continue;
         }
         if evicted.is_some() || has_stand_in(scene, service, slot, old) {
@@ -90,27 +84,13 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
             let node = scene.draft.state().node(&old.node_id);
             let follows_constraints = matches!(leaves, Some(StopReason::Constraints | StopReason::Moved))
                 && node.is_some_and(|node| !constraint::satisfies(node, &service.spec.task_template));
-            let keeps = !follows_constraints && keeps_version(scene, service, old, lost);
-            let own = keeps.then(|| task::version_of(service, old));
+            let own = version::after(scene.draft.state(), service, old).filter(|_| !follows_constraints);
             let new = replacement(scene, own.as_ref().unwrap_or(service), slot, old, lost);
             scene.draft.create_task(new);
         }
     }
     let (old, reason) = evicted?;
     replacement::evict(scene, service, slot, old, reason)
-}
-
-/// Whether an outdated task is followed by its own version. The new one is known to fail while the update is paused, and a
-/// lost node must not advance an update faster than its parallelism allows.
-fn keeps_version(scene: &Scene<'_, '_>, service: &Service, old: &Task, lost: bool) -> bool {
-    let keeps = match service.update_status.as_ref().map(|status| status.state) {
-        Some(UpdateState::Paused) => true,
-        Some(UpdateState::Updating | UpdateState::RollbackPaused) => {
-            lost && old.status.state == TaskState::Running
-        }
-        _ => false,
-    };
-    keeps && old.job_iteration.is_none() && scene.is_dirty(service, old)
 }
 
 /// During an update a slot may have a task of either version. The old one is not replaced, as the new one is its replacement.
@@ -177,8 +157,7 @@ fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &
         return new;
     }
     if own_fault && !lost {
-        let policy = old.spec.restart_policy.clone().unwrap_or_default();
-        let delay = policy.delay.map_or(DELAY, nanos);
+        let delay = RestartRules::of(&old.spec).delay;
         if !delay.is_zero() {
             new.desired = TaskState::Ready;
             new.start_after = Some(now.after(delay));
@@ -215,9 +194,10 @@ fn count(slot: &Slot, old: &Task, new: &mut Task, now: Time) {
             .tasks
             .iter()
             .filter(|t| is_same_version(t, old) && task::ended_by_itself(t) && !t.status.node_fault);
+        let rules = RestartRules::of(&old.spec);
         let within = attempts
             .map(|t| t.meta.entered)
-            .filter(|at| now.since(*at) <= window(old));
+            .filter(|at| rules.counts(now.since(*at)));
         new.restarts = within.clone().count().max(1) as u64;
         new.restarts_since = within.min().or(Some(now));
     } else {
@@ -226,20 +206,9 @@ fn count(slot: &Slot, old: &Task, new: &mut Task, now: Time) {
     }
 }
 
-/// Zero: attempts count for ever.
-fn window(task: &Task) -> Duration {
-    nanos(
-        task.spec
-            .restart_policy
-            .as_ref()
-            .and_then(|p| p.window)
-            .unwrap_or(0),
-    )
-}
-
 fn window_is_over(task: &Task, at: Time) -> bool {
-    let window = window(task);
-    !window.is_zero() && task.restarts_since.is_some_and(|since| at.since(since) > window)
+    task.restarts_since
+        .is_some_and(|since| !RestartRules::of(&task.spec).counts(at.since(since)))
 }
 
 fn global_node(task: &Task) -> shoal_raft_objects::NodeId {

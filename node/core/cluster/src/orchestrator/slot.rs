@@ -3,7 +3,7 @@
 use super::restart;
 use crate::task::{by_age, is_over, is_wanted, was_stopped};
 use shoal_raft_objects::service::UpdateState;
-use shoal_raft_objects::{NodeId, Service, Task, TaskState};
+use shoal_raft_objects::{NodeId, Service, ServiceId, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,6 +49,17 @@ pub(crate) fn replica_tasks<'a>(state: &'a State, task: &'a Task) -> impl Iterat
 }
 
 impl Slot {
+    /// Of a replicated service.
+    pub(crate) fn of(state: &State, service: &ServiceId, number: u64) -> Self {
+        let mut tasks: Vec<_> = state.tasks_of_slot(service, number).cloned().collect();
+        tasks.sort_by(|a, b| by_age(a, b));
+        Self {
+            number,
+            node: NodeId::default(),
+            tasks,
+        }
+    }
+
     pub fn wanted(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.tasks.iter().filter(|task| is_wanted(task))
     }

@@ -4,10 +4,9 @@
 
 use super::{Scene, is_dirty, rebalance, runs, slot, update};
 use crate::moves;
-use crate::replacement::shut_down;
-use crate::task::{is_desired, is_wanted, version_of, was_stopped};
+use crate::replacement::{shut_down, version};
+use crate::task::{by_age, is_desired, is_wanted};
 use shoal_api_types::swarm::{RunState, ServiceCommand};
-use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Now, Service, StopReason, Task, TaskState};
 use shoal_raft_store::State;
 
@@ -85,23 +84,23 @@ pub(super) fn end_tasks(scene: &mut Scene<'_, '_>, service: &Service) {
             break;
         }
         let is_emptied = repeats && slot.tasks.iter().any(|task| is_open(task));
+        // The working version starts again, so attempts to replace it must not count as the replica's last task.
+        let state = scene.draft.state();
+        let working = slot
+            .wanted()
+            .next()
+            .and_then(|any| version::last_task(state, any));
+        let working = working.filter(|task| task.job_iteration.is_none()).cloned();
+        let is_attempt = |task: &Task| {
+            let is_later = |own: &Task| by_age(own, task).is_lt() && own.spec_version != task.spec_version;
+            task.desired < TaskState::Remove && working.as_ref().is_some_and(is_later)
+        };
         for task in &slot.tasks {
-            if is_emptied && task.job_iteration == Some(service.job_iteration) {
+            if is_attempt(task) || (is_emptied && task.job_iteration == Some(service.job_iteration)) {
                 shut_down(scene.draft, task, TaskState::Remove, StopReason::ServiceStopped);
             } else if is_open(task) {
                 shut_down(scene.draft, task, TaskState::Shutdown, StopReason::ServiceStopped);
             }
         }
     }
-}
-
-/// The version with which a stopped replica starts again, if it is not the service's: that of a paused update is known to fail.
-pub(super) fn earlier_version(state: &State, service: &Service, new: &Task) -> Option<Service> {
-    service
-        .update_status
-        .as_ref()
-        .filter(|status| status.state == UpdateState::Paused)?;
-    // The tasks of the last stop are the ones that ended last.
-    let last = slot::replica_tasks(state, new).max_by_key(|task| task.meta.entered)?;
-    (was_stopped(last) && last.spec_version != service.spec_version).then(|| version_of(service, last))
 }

@@ -1,11 +1,11 @@
 //! Replaces the serving tasks of a node that is drained, or that no longer meets their constraints.
 
 use super::pair::{can_stage, is_serving};
-use super::{confirm, request};
+use super::{confirm, request, version};
 use crate::enforcer;
 use crate::orchestrator::{Scene, Slot, update};
 use crate::task::{self, ended_by_itself, is_assigned, is_on_lost_node, is_over, is_wanted};
-use shoal_node_core_host::task::local_restart;
+use shoal_node_core_host::task::restart_rules;
 use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
@@ -72,15 +72,14 @@ pub(crate) fn evict(
     let deadline = scene.drains.0.get(&old.node_id).map(|since| since.after(timeout));
     let has_taken_over = is_serving(&new) && !is_on_lost_node(state, &new);
     if has_taken_over || deadline.is_some_and(|at| at <= scene.now()) {
-        confirm(scene, slot, &new, reason);
+        confirm(scene, slot, &new.id, reason);
         return None;
     }
     deadline
 }
 
 fn successor(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Task) -> Task {
-    let is_dirty = scene.is_dirty(service, old);
-    let own = (is_dirty && update::is_paused(service)).then(|| task::version_of(service, old));
+    let own = version::after(scene.draft.state(), service, old);
     let mut new = task::new(
         own.as_ref().unwrap_or(service),
         old.slot,
@@ -88,10 +87,10 @@ fn successor(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Ta
         scene.wall(),
         scene.ids,
     );
-    new.by_update = is_dirty && own.is_none();
+    new.by_update = own.is_none() && scene.is_dirty(service, old);
     (new.restarts, new.restarts_since) = (old.restarts, old.restarts_since);
     if slot.newest().is_some_and(|last| ended_by_itself(last)) {
-        new.start_after = Some(scene.now().after(local_restart::DELAY));
+        new.start_after = Some(scene.now().after(restart_rules::DELAY));
     }
     new
 }

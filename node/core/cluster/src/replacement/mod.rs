@@ -5,26 +5,31 @@
 //!    the old task serves      └▶ or the new one starts beside it ─▶ confirm: the old task stops
 //! ```
 //!
-//! Updates and evictions [`request`] a successor. It is *staged*: its desired state is `Ready`, so its node fetches the image, checks the
+//! Updates, evictions and rebalancing [`request`] a successor. It is *staged*: its desired state is `Ready`, so its node fetches the image, checks the
 //! mounts and creates the container, and does not start it. No phase is stored. The replica's two tasks show it, also to a new leader.
+//! A task on a [`lost`] node is set aside instead, because nothing can stop it for its successor.
 
 mod eviction;
+pub(crate) mod lost;
 pub(crate) mod order;
+pub(crate) mod overlap;
 mod pair;
 mod stop;
+pub(crate) mod version;
 
 pub(crate) use eviction::{Drains, awaits_successor, evict};
-pub(crate) use pair::{is_serving, is_staged, outgoing, predecessor, starts_first};
+pub(crate) use overlap::starts_first;
+pub(crate) use pair::{is_serving, is_staged, outgoing, predecessor};
 pub(crate) use stop::shut_down;
 
 use crate::draft::Draft;
-use crate::orchestrator::{Scene, Slot, update};
+use crate::orchestrator::{Scene, Slot, rebalance, update};
 use crate::scheduler::fit;
 use crate::step::earliest;
-use crate::task::{ended_by_itself, is_wanted};
+use crate::task::is_wanted;
 use crate::{allocator, enforcer};
 use pair::{can_stage, is_prepared};
-use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
+use shoal_raft_objects::{Service, StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 
 /// Creates `new` as the replica's next task. Only one serving task stays until then: the others lose nothing by stopping now.
@@ -43,8 +48,8 @@ pub(crate) fn request(scene: &mut Scene<'_, '_>, slot: &Slot, mut new: Task, rea
 }
 
 /// Stops the replica's other tasks, now that `new` has taken over or is about to.
-pub(crate) fn confirm(scene: &mut Scene<'_, '_>, slot: &Slot, new: &Task, reason: StopReason) {
-    for old in slot.wanted().filter(|task| task.id != new.id) {
+pub(crate) fn confirm(scene: &mut Scene<'_, '_>, slot: &Slot, new: &TaskId, reason: StopReason) {
+    for old in slot.wanted().filter(|task| task.id != *new) {
         shut_down(scene.draft, old, TaskState::Shutdown, reason);
     }
 }
@@ -62,7 +67,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Ti
             break;
         }
         let Some(reason) = purpose(scene, service, &old, &new) else {
-            withdraw(scene, &new);
+            withdraw(scene.draft, &new, StopReason::Updated);
             continue;
         };
         let state = scene.draft.state();
@@ -88,17 +93,20 @@ fn purpose(scene: &Scene<'_, '_>, service: &Service, old: &Task, new: &Task) -> 
         (true, true) => leaves.filter(|_| new.spec_version == old.spec_version),
         _ if scene.is_dirty(service, new) => None,
         (true, false) => leaves.or(Some(StopReason::Updated)),
-        (false, _) => leaves,
+        (false, _) => leaves.or_else(|| {
+            let handover = rebalance::handover(service)?;
+            (handover.new == new.id).then_some(StopReason::Rebalanced)
+        }),
     }
 }
 
-/// A successor that was rejected stays in the history with its error. Any other leaves no trace.
-fn withdraw(scene: &mut Scene<'_, '_>, new: &Task) {
-    let desired = match ended_by_itself(new) {
+/// A successor that was rejected or has been started stays in the history, with its error and logs. Any other leaves no trace.
+pub(crate) fn withdraw(draft: &mut Draft<'_>, new: &Task, reason: StopReason) {
+    let desired = match new.status.state >= TaskState::Starting {
         true => TaskState::Shutdown,
         false => TaskState::Remove,
     };
-    shut_down(scene.draft, new, desired, StopReason::Updated);
+    shut_down(draft, new, desired, reason);
 }
 
 /// Whether `old` has to stop now for `new`.

@@ -1,13 +1,11 @@
-//! The two tasks of a replacement, and whether they may run at the same time.
+//! The two tasks of a replacement.
 
+use super::overlap::starts_first;
 use crate::images::ahead::is_other_image;
-use crate::node_loss::Policy;
-use crate::orchestrator::{replica_tasks, update};
+use crate::orchestrator::replica_tasks;
 use crate::scheduler::fit;
 use crate::task::{is_on_lost_node, is_wanted};
-use crate::volumes;
-use shoal_node_core_host::task::addresses::has_fixed;
-use shoal_raft_objects::{FeatureLevel, Service, Task, TaskState};
+use shoal_raft_objects::{FeatureLevel, Task, TaskState};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -40,22 +38,6 @@ pub(crate) fn is_staged(state: &State, new: &Task) -> bool {
 
 pub(super) fn is_prepared(state: &State, new: &Task) -> bool {
     new.status.state == TaskState::Ready && !is_on_lost_node(state, new)
-}
-
-/// Whether the successor of `old` starts before that stops, if there is room for both.
-pub(crate) fn starts_first(state: &State, old: &Task) -> bool {
-    let service = state.service(&old.service_id);
-    service.is_some_and(|service| {
-        update::UpdatePolicy::of(service).start_first && may_overlap(state, service, old)
-    })
-}
-
-fn may_overlap(state: &State, service: &Service, old: &Task) -> bool {
-    !has_fixed(&old.spec)
-        && !has_fixed(&service.spec.task_template)
-        && old.lease.is_none()
-        && Policy::of(&service.spec).lease().is_none()
-        && !volumes::is_exclusive(state, old)
 }
 
 /// Whether `new` can be prepared while `old` runs, and every possible leader would keep it from starting.

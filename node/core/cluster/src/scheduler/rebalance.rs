@@ -7,68 +7,11 @@
 use super::filter::Pipeline;
 use super::spread::Tree;
 use super::{Load, load_of};
-use crate::node_loss::{self, Policy};
 use crate::task::{is_wanted, occupies};
-use shoal_api_types::mount::MountType;
-use shoal_api_types::swarm::{ModeKind, RebalanceMove, run_options};
+use shoal_api_types::swarm::RebalanceMove;
 use shoal_raft_objects::{Node, Service, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
-
-/// Why no replica of the service may ever be moved.
-pub(crate) fn obstacle(state: &State, service: &Service) -> Option<String> {
-    if !matches!(service.spec.mode.kind(), ModeKind::Replicated { .. }) {
-        return Some("it is not a replicated service".into());
-    }
-    if Policy::of(&service.spec) != Policy::Replace {
-        return Some(format!(
-            "its label {} allows no replica to run on two nodes",
-            node_loss::LABEL
-        ));
-    }
-    let spec = &service.spec.task_template;
-    if let Some(volume) = crate::volumes::sources(spec).next() {
-        return Some(format!(
-            "its replicas stay with their volume {volume}; see `shoal service move`"
-        ));
-    }
-    if let Some(owner) = crate::volumes::network_owner(spec) {
-        return Some(format!("it uses the network of {owner}"));
-    }
-    if shoal_node_core_host::task::addresses::has_fixed(spec) {
-        return Some("its fixed address fits one task only; see `shoal service move`".into());
-    }
-    let mut others = state.services().iter();
-    if let Some(user) = others
-        .find(|other| crate::volumes::network_owner(&other.spec.task_template) == Some(&service.spec.name))
-    {
-        return Some(format!("{} uses its network", user.spec.name));
-    }
-    if let Some(volume) = shoal_api_types::labels::ServiceOptions::of(&service.spec.labels).follow {
-        return Some(format!("it follows the volume {volume}"));
-    }
-    let settings = run_options::settings(spec).unwrap_or_default();
-    if let Some(bound) = settings
-        .iter()
-        .find(|setting| setting.option.kind == run_options::Kind::PublishAddress)
-    {
-        return Some(format!("it publishes a port on {} of its node", bound.value));
-    }
-    let tasks = state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
-    if tasks
-        .filter_map(|task| task.status.container.as_ref())
-        .any(|container| container.writes_volume)
-    {
-        return Some("its replicas may keep data in a volume, such as a VOLUME of the image".into());
-    }
-    // Also on shared storage, where the old and the new task would write the same files.
-    let mut writable = spec.mounts().filter(|mount| !mount.read_only);
-    let mount = writable.find(|mount| !matches!(mount.kind, MountType::Tmpfs | MountType::Image))?;
-    Some(format!(
-        "its replicas may keep data in the mount at {}",
-        mount.target
-    ))
-}
 
 struct Site<'a> {
     node: &'a Node,

@@ -2,7 +2,7 @@
 
 use super::{is_lost, newest_versions, node_name, orders, owned_by, owner_has_data, owner_reports};
 use crate::data::next_task;
-use crate::orchestrator::update;
+use crate::replacement::version;
 use crate::task::occupies;
 use crate::volumes;
 use shoal_api_types::swarm::StandbyProblemKind::SourceBehind;
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 /// The task that a replica would get on the standby, without an id.
 pub(super) fn after_promotion(state: &State, service: &Service, slot: u64) -> Task {
-    let kept = update::kept_version(state, service, slot);
-    next_task(state, kept.as_ref().unwrap_or(service), slot)
+    let next = next_task(state, service, slot);
+    version::of_replica(state, service, &next).map_or(next, |own| next_task(state, &own, slot))
 }
 
 /// A job takes part with all its slots.

@@ -3,7 +3,7 @@
 use super::placement::is_ruled_out;
 use super::records::{self, changed};
 use super::{Replica, is_system_path, pins, prototypes};
-use crate::orchestrator::update;
+use crate::replacement::version;
 use crate::task::{is_lost, is_on_lost_node, occupies};
 use shoal_api_types::backup::Subject;
 use shoal_api_types::event::STACK;
@@ -33,7 +33,7 @@ impl<'a> Restore<'a> {
             if *name == subject.owner {
                 task.slot = subject.slot;
             }
-            if let Some(own) = update::version_after_restore(state, service, task.slot) {
+            if let Some(own) = version::after_stop(state, service, &task) {
                 task.spec = own.spec.task_template.into();
             }
             if let Some(lost) = pins::lost_node(state, service).filter(|_| has_folder(volumes)) {
@@ -255,8 +255,10 @@ impl<'a> Restore<'a> {
         {
             Some(copy) => Err(format!(
                 "the snapshot is in place, but a task will wait for {0}, which was on {1}: bring that to the same node, or give it \
-                 up with `shoal volume release {0}`",
-                copy.name, copy.hostname
+                 up with `{2}`",
+                copy.name,
+                copy.hostname,
+                records::release_command(self.state, copy)
             )),
             None => Ok(()),
         }

@@ -4,15 +4,13 @@
 //! would otherwise still be running. After a boot or a user's stop, someone may rely on it being down.
 
 use super::addresses::has_fixed;
+use super::restart_rules::RestartRules;
 use crate::data::{host_path, is_system_path};
 use crate::taskstep::STARTED;
 use shoal_api_types::labels::NODE_LOSS;
-use shoal_raft_objects::service::RestartCondition;
 use shoal_raft_objects::{Config, Secret, Task, TaskState, TaskStatus};
 use std::time::Duration;
 
-/// Docker's default between the end of a task and the next start.
-pub const DELAY: Duration = Duration::from_secs(5);
 /// Bounds the rate of a crash loop.
 const DELAY_MIN: Duration = Duration::from_secs(1);
 
@@ -26,12 +24,12 @@ pub struct Attempts {
 impl Attempts {
     /// The delay before the restart of a task that has ended with `status`. `None` if it stays as it is.
     pub fn delay(&self, task: &Task, status: &TaskStatus, now: Duration) -> Option<Duration> {
-        let policy = task.spec.restart_policy.clone().unwrap_or_default();
-        let is_wanted = match (status.state, policy.condition()) {
-            (_, RestartCondition::None) => false,
-            (TaskState::Complete, RestartCondition::Any) => true,
+        let rules = RestartRules::of(&task.spec);
+        let is_wanted = match status.state {
+            state if !rules.restarts(state) => false,
+            TaskState::Complete => true,
             // Only the managers can judge a version that has never been ready.
-            (TaskState::Failed, _) => status.message == STARTED,
+            TaskState::Failed => status.message == STARTED,
             _ => false,
         };
         if !is_wanted || task.job_iteration.is_some() || task.spec.container_spec.is_none() {
@@ -40,9 +38,9 @@ impl Attempts {
         if status.node_fault {
             return Some(DELAY_MIN);
         }
-        let max = policy.max_attempts.unwrap_or(0);
-        (max == 0 || self.within_window(task, now).0 < max)
-            .then(|| policy.delay.map_or(DELAY, nanos).max(DELAY_MIN))
+        rules
+            .has_attempt(self.within_window(task, now).0)
+            .then(|| rules.delay.max(DELAY_MIN))
     }
 
     /// Records the restart of a task that had ended with `status`. A fault of the node uses no attempt.
@@ -54,18 +52,14 @@ impl Attempts {
     }
 
     fn within_window(&self, task: &Task, now: Duration) -> (u64, Duration) {
-        let window = task.spec.restart_policy.as_ref().and_then(|policy| policy.window);
-        match (self.counted, window.map(nanos).filter(|window| !window.is_zero())) {
-            (counted, None) => counted.unwrap_or((task.restarts, now)),
-            (Some((count, since)), Some(window)) if now.saturating_sub(since) <= window => (count, since),
+        let rules = RestartRules::of(&task.spec);
+        match self.counted {
+            Some((count, since)) if rules.counts(now.saturating_sub(since)) => (count, since),
+            None if !rules.has_window() => (task.restarts, now),
             // The managers' window is on the swarm's clock, which a node does not have.
             _ => (0, now),
         }
     }
-}
-
-fn nanos(value: i64) -> Duration {
-    Duration::from_nanos(value.max(0).unsigned_abs())
 }
 
 /// Why a restart that the policy asks for waits.
@@ -144,6 +138,7 @@ fn has_state(task: &Task, status: &TaskStatus) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::task::restart_rules::DELAY;
     use serde_json::{Value, from_value, json};
 
     fn ended(state: &str, policy: Value, mounts: Value) -> Task {

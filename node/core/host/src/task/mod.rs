@@ -8,6 +8,7 @@ mod files;
 pub mod generic;
 mod host_config;
 pub mod local_restart;
+pub mod restart_rules;
 pub mod routed_port;
 pub mod run_options;
 pub mod shared_network;

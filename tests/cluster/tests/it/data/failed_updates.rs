@@ -51,6 +51,32 @@ fn a_backup_during_a_stuck_update_restarts_the_working_version() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_stop_during_a_stuck_update_restarts_the_working_version() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    create_db(&c, "");
+    stall_update(host, TOO_LARGE);
+    shoal(host, "service stop db", 0, &[]);
+    shoal(host, "service start -d db", 0, &[]);
+    await_exec(host, "db.1", "cat /d/f", "rows");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_removed_stack_returns_with_its_working_version() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    create_db(&c, "-l com.docker.stack.namespace=shop");
+    add_default_target(host, &c.world);
+    pause_update(host, &format!("{TOO_LARGE} {PAUSES}"));
+    shoal(host, "backup run", 0, &[]);
+    shoal(host, "stack rm shop", 0, &[]);
+    shoal(host, "data restore shop", 0, &["created again"]);
+    await_exec(host, "db.1", "cat /d/f", "rows");
+}
+
+#[test]
 #[ignore = "slow: tests/run long data"]
 fn a_mistyped_constraint_prevents_no_restore() {
     let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);

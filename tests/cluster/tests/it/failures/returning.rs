@@ -164,6 +164,28 @@ fn replicas_stay_spread_after_a_power_loss() {
 }
 
 #[test]
+#[ignore = "takes half a minute"]
+fn a_site_returns_on_the_manager_when_both_workers_lose_power() {
+    let mut c = Cluster::form(1, 2);
+    let manager = ok(&c.hosts[0], "info -f {{.Swarm.NodeID}}");
+    ok(
+        &c.hosts[0],
+        &format!("node update --availability pause {manager}"),
+    );
+    c.sleepers(0, "web", 2, &[]);
+    c.await_running(0, "web", 2, LIMIT);
+    ok(
+        &c.hosts[0],
+        &format!("node update --availability active {manager}"),
+    );
+    c.hosts[1..].iter_mut().for_each(|host| host.crash());
+    // The hold lasts a minute.
+    eventually("the manager runs a replica", Duration::from_secs(40), || {
+        (c.pids(0).len() == 1).then_some(())
+    });
+}
+
+#[test]
 #[ignore = "measures time, so it needs an idle machine"]
 fn a_killed_hosts_tasks_run_elsewhere_within_five_seconds() {
     for (role, unplugged) in [

@@ -23,7 +23,15 @@ pub fn check(before: &State, after: &State) -> Verdict {
         let mut retired = before.standbys().iter().flat_map(|record| &record.retired);
         let expired =
             expired || (old.lease.is_some() && retired.any(|retired| retired.tasks.contains(&old.id)));
-        if assigned && member && !expired && !old.status.state.is_terminal() {
+        // The same for a stopped task without data on an unreachable host, whose addresses are needed.
+        let has_yielded = old.desired > TaskState::Complete
+            && !old.networks.is_empty()
+            && old.spec.mounts().next().is_none()
+            && after.node(&old.node_id).is_some_and(|node| !node.is_in_service())
+            && before
+                .tasks_of_service(&old.service_id)
+                .any(|task| task.status.state == TaskState::New);
+        if assigned && member && !expired && !has_yielded && !old.status.state.is_terminal() {
             return Err(format!(
                 "{} was forgotten while it was {}",
                 old.id,

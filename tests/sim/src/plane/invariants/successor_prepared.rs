@@ -1,4 +1,5 @@
 //! An update, a constraint or a rebalance stops a serving task only when its successor is prepared, or needs its place.
+//! A drain has a deadline, but must have requested one.
 
 use super::{Verdict, changed};
 use shoal_node_core_cluster::{is_desired, is_wanted};
@@ -16,8 +17,10 @@ pub fn check(before: &State, after: &State) -> Verdict {
         });
         let is_replaced = match new.stop_reason {
             Some(StopReason::Updated | StopReason::Rebalanced) => true,
-            // Constraints are how a global service is scaled down.
-            Some(StopReason::Constraints) => new.slot != 0 && new.job_iteration.is_none(),
+            // These are how a global service is scaled down.
+            Some(StopReason::Constraints | StopReason::NodeDrained) => {
+                new.slot != 0 && new.job_iteration.is_none()
+            }
             _ => false,
         };
         let is_up = after
@@ -30,9 +33,10 @@ pub fn check(before: &State, after: &State) -> Verdict {
         let mut others = before.tasks_of_service(&new.service_id).filter(|other| {
             other.id != new.id && other.slot == new.slot && (new.slot != 0 || other.node_id == new.node_id)
         });
-        if !others
-            .any(|other| is_desired(other) && (other.status.state >= TaskState::Ready || needs_place(other)))
-        {
+        let is_drained = new.stop_reason == Some(StopReason::NodeDrained);
+        let suffices =
+            |other: &Task| is_drained || other.status.state >= TaskState::Ready || needs_place(other);
+        if !others.any(|other| is_desired(other) && suffices(other)) {
             return Err(format!(
                 "{} was stopped before its successor was prepared",
                 new.name()

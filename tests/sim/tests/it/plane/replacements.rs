@@ -2,7 +2,9 @@
 
 use super::fetch_ahead::{beside_an_empty_node, deploy, message, play, running, set_download, stays_up};
 use super::{unreliable, watch};
-use shoal_raft_objects::{FeatureLevel, TaskId};
+use shoal_api_types::swarm::ServiceCommand::{Start, Stop};
+use shoal_node_core_cluster::recovery;
+use shoal_raft_objects::{FeatureLevel, Object, TaskId, Write, image_of};
 use shoal_tests_sim::plane::world::World;
 
 const SERVICES: [&str; 7] = [
@@ -69,6 +71,64 @@ fn a_crash_during_an_impossible_update_restarts_the_working_version() {
             play(&mut world, &format!("{change}; run 8s; crash web; run 7s"));
             assert_eq!(running(&world), replicas, "{options}; {change}");
         }
+    }
+}
+
+fn stop_and_start(world: &mut World) {
+    for command in [Stop, Start] {
+        world.command("web", command).unwrap();
+        play(world, "run 3s");
+    }
+}
+
+#[test]
+fn a_stop_during_an_impossible_update_restarts_the_working_version() {
+    for options in SERVICES {
+        for change in IMPOSSIBLE.iter().filter(|change| !change.starts_with("pause")) {
+            // Before the update has failed, while it is stuck, and when it is paused.
+            for wait in ["0s", "8s", "30s"] {
+                let mut world = deploy(World::new(1, 1), &format!("deadline=20s {options}"));
+                let replicas = running(&world);
+                play(&mut world, &format!("{change}; run {wait}"));
+                stop_and_start(&mut world);
+                play(&mut world, "run 40s");
+                let case = format!("{options}; {change}; {wait}: {}", message(&world));
+                assert_eq!(running(&world), replicas, "{case}");
+                assert!(message(&world).starts_with("update paused"), "{case}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_update_continues_after_a_stop() {
+    let mut world = deploy(unreliable(1, 1), "replicas=3 delay=5s");
+    play(&mut world, "update web image=two; run 2s");
+    stop_and_start(&mut world);
+    play(&mut world, "run 30s");
+    assert_eq!(
+        (message(&world).as_str(), running(&world)),
+        ("update completed", 3)
+    );
+    for id in containers(&world) {
+        assert_eq!(image_of(&world.state.task(&id).unwrap().spec), "two");
+    }
+}
+
+#[test]
+fn a_recovery_finds_the_working_version() {
+    for (change, expected) in [
+        ("image=two cpus=99; run 5s", "one"),
+        ("image=broken; run 5s", "one"),
+        ("image=two; run 5s", "two"),
+    ] {
+        let mut world = deploy(World::new(1, 1), "image=one");
+        play(&mut world, &format!("update web {change}"));
+        let working = recovery::working_version(&world.state, &world.service("web").unwrap());
+        assert_eq!(image_of(&working.spec.task_template), expected, "{change}");
+        let keeps_task = |write: &Write| matches!(write, Write::Create(Object::Task(_)));
+        let kept = recovery::left_behind(&world.state).iter().any(keeps_task);
+        assert_eq!(kept, expected == "one", "{change}");
     }
 }
 

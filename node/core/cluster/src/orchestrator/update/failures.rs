@@ -3,7 +3,7 @@
 use super::policy::UpdatePolicy;
 use super::status::{self, Cause};
 use crate::orchestrator::Scene;
-use crate::task::{is_on_lost_node, is_over, is_wanted};
+use crate::task::{is_on_lost_node, is_over, is_wanted, waits_for};
 use crate::{enforcer, node_loss, replacement};
 use shoal_raft_objects::{Service, StopReason, Task, TaskState};
 use std::time::Duration;
@@ -67,7 +67,10 @@ fn stuck_successor(scene: &Scene<'_, '_>, service: &Service) -> Option<Cause> {
     delayed.peek()?;
     tasks().find(|old| needs_task(old))?;
     let new = delayed.find(|new| !scene.is_dirty(service, new) && replacement::is_stuck(state, new))?;
-    Some(super::fallback::not_ready(state, new))
+    let (id, why) = (&new.id, waits_for(state, new));
+    Some(Cause::Deadline(format!(
+        "task {id} was not ready when a replica needed it: {why}"
+    )))
 }
 
 fn ended_early(scene: &mut Scene<'_, '_>, service: &Service, monitor: Duration) -> Vec<Task> {

@@ -7,7 +7,6 @@
 mod closed_port;
 mod deadline;
 mod failures;
-mod fallback;
 mod fetches;
 mod policy;
 mod postponed;
@@ -15,7 +14,6 @@ mod status;
 
 pub(crate) use deadline::progress_deadline;
 pub(crate) use failures::stops_on_failures;
-pub(crate) use fallback::{kept_version, stops_for_restore, version_after_restore};
 pub(crate) use fetches::awaited_fetch;
 pub(crate) use policy::UpdatePolicy;
 pub(crate) use postponed::postponement;
@@ -166,7 +164,7 @@ impl Progress {
         let is_confirmed = runs && !task::is_on_lost_node(scene.draft.state(), &new);
         let proven = is_confirmed && !(monitored && policy.keeps_old());
         if proven {
-            replacement::confirm(scene, slot, &new, StopReason::Updated);
+            replacement::confirm(scene, slot, &new.id, StopReason::Updated);
         }
         // The slot's failure was counted and tolerated. The restart policy has it now, and the update goes on.
         if !new.by_update && new.restarts > 0 {

@@ -1,7 +1,9 @@
-//! Replicas that an update leaves for later, because the state of their node would keep the new task from starting.
+//! Replicas that an update leaves for later, because the state of their node would keep the new task from starting, or
+//! because they are returning to service.
 
 use crate::node_loss;
 use crate::orchestrator::Slot;
+use crate::replacement::version;
 use crate::volumes;
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{Service, Task};
@@ -12,6 +14,9 @@ pub(crate) fn postponement(state: &State, service: &Service, slot: &Slot) -> Opt
     slot.wanted().find_map(|task| {
         if let Some(binding) = awaited_data(state, service, task) {
             return Some(binding.to_string());
+        }
+        if version::is_returning(state, service, task) {
+            return Some("the version that it ran is starting again".into());
         }
         let node = state.node(&task.node_id)?;
         node_loss::delay(state, task).map(|_| format!("node {} is down", node.display_name()))

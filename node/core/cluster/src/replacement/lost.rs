@@ -1,0 +1,174 @@
+//! Tasks on a lost node: set aside while a replacement is sought, then stopped or taken back.
+//!
+//! To the rest of the orchestrator a stranded task is not wanted, so its replica gets another one. Its desired state is
+//! unchanged, so its node keeps it running.
+//!
+//! A hold keeps a node's tasks from being stranded, except for one of a service that has no reachable replica. That task's
+//! replacement is a *spare*: it serves while the hold lasts, and gives way if the original turns out to be running.
+
+use super::{overlap, predecessor, shut_down};
+use crate::draft::Draft;
+use crate::node_loss::{self, Delay, Policy};
+use crate::orchestrator::{replica_tasks, restart};
+use crate::step::earliest;
+use crate::task::{
+    by_age, ended_by_itself, is_assigned, is_desired, is_on_lost_node, is_over, is_wanted, occupies,
+};
+use crate::{enforcer, liveness, volumes};
+use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
+use shoal_raft_store::State;
+use std::sync::Arc;
+
+/// Handles a wanted task on a lost node. Returns false if its replica waits for it.
+pub(crate) fn set_aside(draft: &mut Draft<'_>, service: &Service, task: &Task) -> bool {
+    let state = draft.state();
+    let needs_spare = || reachable(state, service).next().is_none() && may_have_spare(state, service, task);
+    match node_loss::delay(state, task) {
+        None => {}
+        Some(Delay::Hold(_)) if needs_spare() => {}
+        Some(_) => return false,
+    }
+    match draft.state().node(&task.node_id) {
+        Some(node) if node.status.absence.is_some() && occupies(task) => set_stranded(draft, task, true),
+        Some(_) => shut_down(draft, task, TaskState::Shutdown, StopReason::NodeDown),
+        None => shut_down(draft, task, TaskState::Shutdown, StopReason::NodeRemoved),
+    }
+    true
+}
+
+/// Stops each stranded task whose replacement runs, and takes back the others whose node has returned. Returns when to
+/// look again.
+pub(crate) fn settle(draft: &mut Draft<'_>, service: &Service) -> Option<Time> {
+    let tasks = draft.state().tasks_of_service(&service.id);
+    let mut stranded: Vec<_> = tasks
+        .filter(|task| task.stranded && is_desired(task))
+        .cloned()
+        .collect();
+    // If several tasks of a replica return together, the most advanced one stays.
+    stranded.sort_by(|a, b| b.status.state.cmp(&a.status.state).then_with(|| by_age(a, b)));
+    let mut wake_at = None;
+    for task in stranded {
+        if draft.is_full() {
+            break;
+        }
+        let state = draft.state();
+        let others: Vec<_> = replacements(state, &task).cloned().collect();
+        let is_replaced = others.iter().any(|other| has_taken_over(state, other));
+        let is_final = ended_by_itself(&task) && !task.status.node_fault && !restart::allowed(&task);
+        let leaves = enforcer::must_leave(state, service, &task);
+        let returns = match judge_spare(state, service, &task, &others, draft.now) {
+            _ if leaves.is_some() => false,
+            Some(Spare::Stays(until)) => {
+                wake_at = earliest(wake_at, until);
+                continue;
+            }
+            Some(Spare::GivesWay) => true,
+            None if is_replaced || (is_over(&task) && !is_final) => false,
+            None if is_final || !is_on_lost_node(state, &task) => true,
+            None => continue,
+        };
+        if returns {
+            set_stranded(draft, &task, false);
+            for other in &others {
+                // Removed, since a replica's newest task must be the one that shows its outcome and its volumes.
+                shut_down(draft, other, TaskState::Remove, StopReason::NodeReturned);
+            }
+        } else {
+            let reason = leaves.unwrap_or(StopReason::NodeDown);
+            shut_down(draft, &task, TaskState::Shutdown, reason);
+        }
+    }
+    wake_at
+}
+
+enum Spare {
+    Stays(Option<Time>),
+    GivesWay,
+}
+
+/// `None` if `others` are no spare of `task`, but its replacement.
+fn judge_spare(
+    state: &State,
+    service: &Service,
+    task: &Task,
+    others: &[Arc<Task>],
+    now: Time,
+) -> Option<Spare> {
+    let node = state.node(&task.node_id)?;
+    let is_lost = is_on_lost_node(state, task);
+    if (is_lost && node.hold().is_none())
+        || task.status.state < TaskState::Starting
+        || is_over(task)
+        || others.iter().any(|other| other.spec_version != task.spec_version)
+        || !may_have_spare(state, service, task)
+    {
+        return None;
+    }
+    let serves = others.iter().any(|other| has_taken_over(state, other));
+    let is_needed =
+        || !node.is_in_service() && reachable(state, service).all(|other| other.slot == task.slot);
+    // A host that has booted is ready before it reports that its tasks have ended.
+    let confirmed_at = node.status.since.after(liveness::grace(state));
+    Some(match is_lost {
+        true if serves || is_needed() => Spare::Stays(None),
+        false if serves && now < confirmed_at => Spare::Stays(Some(confirmed_at)),
+        _ => Spare::GivesWay,
+    })
+}
+
+fn may_have_spare(state: &State, service: &Service, task: &Task) -> bool {
+    // An update may have removed the task's data from the service.
+    let has_other_data = task.spec.mounts().ne(service.spec.task_template.mounts());
+    !has_other_data && overlap::unasked_obstacle(state, service).is_none()
+}
+
+/// The tasks that get requests, or will once they run.
+fn reachable<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Arc<Task>> {
+    state.tasks_of_service(&service.id).filter(|task| {
+        is_wanted(task)
+            && (!is_assigned(task) || state.node(&task.node_id).is_some_and(|node| node.is_in_service()))
+            && predecessor(state, task).is_none()
+    })
+}
+
+/// Whether a stopped task on an unreachable host gives up its addresses to a replacement that has found none. The replica's
+/// next task then no longer waits for its end, so it must have no data.
+pub(crate) fn yields_addresses(state: &State, task: &Task) -> bool {
+    let lacks_address = |other: &Task| {
+        is_wanted(other) && other.status.state == TaskState::New && !other.status.err.is_empty()
+    };
+    !is_desired(task)
+        && !task.networks.is_empty()
+        && state
+            .node(&task.node_id)
+            .is_some_and(|node| !node.is_in_service())
+        && !volumes::may_have_data(task)
+        && Policy::of_task(state, task) == Policy::Replace
+        && state
+            .tasks_of_service(&task.service_id)
+            .any(|other| lacks_address(other))
+}
+
+/// The wanted tasks of the same replica. One that runs on the same node is the other half of a start-first update.
+fn replacements<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Arc<Task>> {
+    replica_tasks(state, task).filter(|other| {
+        let is_pair =
+            other.node_id == task.node_id && occupies(other) && other.spec_version != task.spec_version;
+        is_wanted(other) && other.job_iteration == task.job_iteration && !is_pair
+    })
+}
+
+fn has_taken_over(state: &State, task: &Task) -> bool {
+    match task.status.state {
+        TaskState::Running => !is_on_lost_node(state, task),
+        TaskState::Complete => task.job_iteration.is_some(),
+        _ => false,
+    }
+}
+
+fn set_stranded(draft: &mut Draft<'_>, task: &Task, stranded: bool) {
+    let mut task = task.clone();
+    task.stranded = stranded;
+    task.mark_changed();
+    draft.update_task(task);
+}

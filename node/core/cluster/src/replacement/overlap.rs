@@ -1,0 +1,94 @@
+//! Whether two tasks of one replica may run at the same time.
+//!
+//! The less a user has asked for it, the more forbids it. Host ports and resources are a matter of `scheduler::fit`.
+
+use crate::node_loss::{self, Policy};
+use crate::orchestrator::{rebalance, update};
+use crate::task::is_desired;
+use crate::volumes;
+use shoal_api_types::mount::MountType;
+use shoal_api_types::swarm::{ModeKind, run_options};
+use shoal_node_core_host::task::addresses::has_fixed;
+use shoal_raft_objects::service::RestartCondition;
+use shoal_raft_objects::{Service, Task};
+use shoal_raft_store::State;
+
+/// Whether the successor of `old` starts before that stops, if there is room for both.
+pub(crate) fn starts_first(state: &State, old: &Task) -> bool {
+    state.service(&old.service_id).is_some_and(|service| {
+        let is_requested = update::UpdatePolicy::of(service).start_first
+            || rebalance::handover(service).is_some_and(|handover| handover.old == old.id);
+        is_requested
+            && !has_fixed(&old.spec)
+            && !has_fixed(&service.spec.task_template)
+            && old.lease.is_none()
+            && Policy::of(&service.spec).lease().is_none()
+            && !volumes::is_exclusive(state, old)
+    })
+}
+
+/// Why the leader may not start a second task of a replica unasked.
+pub(crate) fn unasked_obstacle(state: &State, service: &Service) -> Option<String> {
+    let policy = service.spec.task_template.restart_policy.as_ref();
+    match policy.map(|policy| policy.condition()) {
+        Some(RestartCondition::None) => Some("its restart condition is none".into()),
+        _ => obstacle(state, service),
+    }
+}
+
+/// Why no replica may run on a second node, beside its task on the first.
+pub(crate) fn obstacle(state: &State, service: &Service) -> Option<String> {
+    if !matches!(service.spec.mode.kind(), ModeKind::Replicated { .. }) {
+        return Some("it is not a replicated service".into());
+    }
+    if Policy::of(&service.spec) != Policy::Replace {
+        return Some(format!(
+            "its label {} allows no replica to run on two nodes",
+            node_loss::LABEL
+        ));
+    }
+    let spec = &service.spec.task_template;
+    if let Some(volume) = volumes::sources(spec).next() {
+        return Some(format!(
+            "its replicas stay with their volume {volume}; see `shoal service move`"
+        ));
+    }
+    if let Some(owner) = volumes::network_owner(spec) {
+        return Some(format!("it uses the network of {owner}"));
+    }
+    if has_fixed(spec) {
+        return Some("its fixed address fits one task only; see `shoal service move`".into());
+    }
+    let mut others = state.services().iter();
+    if let Some(user) =
+        others.find(|other| volumes::network_owner(&other.spec.task_template) == Some(&service.spec.name))
+    {
+        return Some(format!("{} uses its network", user.spec.name));
+    }
+    if let Some(volume) = shoal_api_types::labels::ServiceOptions::of(&service.spec.labels).follow {
+        return Some(format!("it follows the volume {volume}"));
+    }
+    let settings = run_options::settings(spec).unwrap_or_default();
+    if let Some(bound) = settings
+        .iter()
+        .find(|setting| setting.option.kind == run_options::Kind::PublishAddress)
+    {
+        return Some(format!("it publishes a port on {} of its node", bound.value));
+    }
+    let tasks = state
+        .tasks_of_service(&service.id)
+        .filter(|task| is_desired(task));
+    if tasks
+        .filter_map(|task| task.status.container.as_ref())
+        .any(|container| container.writes_volume)
+    {
+        return Some("its replicas may keep data in a volume, such as a VOLUME of the image".into());
+    }
+    // Also on shared storage, where the old and the new task would write the same files.
+    let mut writable = spec.mounts().filter(|mount| !mount.read_only);
+    let mount = writable.find(|mount| !matches!(mount.kind, MountType::Tmpfs | MountType::Image))?;
+    Some(format!(
+        "its replicas may keep data in the mount at {}",
+        mount.target
+    ))
+}

@@ -1,0 +1,75 @@
+//! The version with which a replica continues while an update has not replaced it.
+//!
+//! A paused update is known to fail, and one under way may still do so. A replica that is only interrupted therefore returns
+//! with the version that it ran, and the update replaces it like any other: once its successor is prepared.
+
+use super::pair::{is_serving, predecessor};
+use crate::orchestrator::{is_dirty, replica_tasks};
+use crate::task::{by_age, is_on_lost_node, is_wanted, version_of, was_stopped};
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{Service, StopReason, Task, TaskState};
+use shoal_raft_store::State;
+
+/// The version of the task that follows `last`, if it is not the service's.
+pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Service> {
+    let status = service.update_status.as_ref()?;
+    let runs = last.status.state == TaskState::Running;
+    let keeps = match status.state {
+        UpdateState::Paused => true,
+        // The version that was to be rolled back may be one that crashes.
+        UpdateState::RollbackPaused => runs || was_stopped(last),
+        // An update that waits for dependencies has counted no slots, and `depends` chooses its version.
+        UpdateState::Updating => {
+            let is_lost = is_on_lost_node(state, last) && (runs || last.status.node_fault);
+            status.slots > 0 && (is_lost || was_stopped(last))
+        }
+        _ => false,
+    };
+    let node = state.node(&last.node_id).map(|node| &**node);
+    (keeps && last.job_iteration.is_none() && is_dirty(service, last, node))
+        .then(|| version_of(service, last))
+}
+
+/// The same for the replica that `any` belongs to.
+pub(crate) fn of_replica(state: &State, service: &Service, any: &Task) -> Option<Service> {
+    after(state, service, last_task(state, any)?)
+}
+
+/// The same once the service has been stopped, as for a restore.
+pub(crate) fn after_stop(state: &State, service: &Service, any: &Task) -> Option<Service> {
+    let stopped = Task {
+        stop_reason: Some(StopReason::ServiceStopped),
+        ..last_task(state, any)?.clone()
+    };
+    after(state, service, &stopped)
+}
+
+/// Whether an update must leave time to `task`, with which its replica returns to the earlier version.
+pub(crate) fn is_returning(state: &State, service: &Service, task: &Task) -> bool {
+    let status = service.update_status.as_ref();
+    // A task that was decided just before the update may be newer than it too, and must not block it by fitting nowhere.
+    let follows_interruption = || {
+        replica_tasks(state, task)
+            .any(|other| was_stopped(other) || other.status.node_fault || is_on_lost_node(state, other))
+    };
+    status.is_some_and(|status| status.state == UpdateState::Updating)
+        && task.status.state < TaskState::Running
+        && task.spec_version != service.spec_version
+        && task.meta.version > service.meta.version
+        && (task.status.err.is_empty() || follows_interruption())
+}
+
+/// The task that serves the replica or is about to, or else the one that a stop has ended.
+pub(crate) fn last_task<'a>(state: &'a State, any: &'a Task) -> Option<&'a Task> {
+    let tasks = || replica_tasks(state, any).map(|task| &**task);
+    let wanted = tasks().filter(|task| is_wanted(task) && predecessor(state, task).is_none());
+    wanted
+        .min_by(|a, b| is_serving(b).cmp(&is_serving(a)).then_with(|| by_age(a, b)))
+        .or_else(|| {
+            let history = tasks().filter(|task| task.desired < TaskState::Remove);
+            // The tasks of the last stop are the ones that ended last.
+            history
+                .max_by_key(|task| task.meta.entered)
+                .filter(|task| was_stopped(task))
+        })
+}
