@@ -9,7 +9,7 @@ promises=(
   # Failover
   'tests/cluster failures:: failover:: problems::faults a_rebalance_under_load managers_behind_nat'
   'tests/cluster certificates::faults certificates_of_two_minutes when_the_leader_is_killed_during_the_order'
-  'tests/sim long_random_runs plane::failover random_outages'
+  'tests/sim long_random_runs plane::failover plane::remedies random_outages'
   # Data
   'tests/cluster data:: points::databases backup_jobs::faults compose::recovery:: rootless_nodes::data sequences::long_'
   'tests/cluster postgres_in_a_project_folder an_interrupted_deploy_is_finished no_cut_stream_succeeds'

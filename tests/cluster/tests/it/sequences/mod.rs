@@ -8,6 +8,7 @@
 
 mod command;
 mod disk_faults;
+mod endurance;
 pub mod laptop;
 mod ledger;
 mod mistakes;
@@ -28,7 +29,7 @@ use project::{Role, SITE, Tool};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::run_ok;
 use std::time::Instant;
-use steps::{Action, DataStep, Place, SiteFault, Step};
+use steps::{Action, DataStep, Impossible, Place, SiteFault, Step};
 
 type Guarantee = fn(&mut Operator<'_>) -> Result<(), Failure>;
 
@@ -270,6 +271,30 @@ fn long_records_survive_each_data_fault() {
         .collect();
     let mut runner = Runner::default();
     runner.run(6, &mut sequence).unwrap();
+    assert_eq!(runner.accepted, sequence.len());
+}
+
+/// A generated sequence skips these steps while a node is unavailable.
+#[test]
+#[ignore = "takes a minute: tests/run long sequences"]
+fn long_records_survive_impossible_updates_and_lost_managers() {
+    let actions = Impossible::ALL.map(Action::UpdateImpossibly).into_iter();
+    let step = |(position, action)| {
+        (
+            position,
+            Step {
+                action,
+                via: position % 3,
+            },
+        )
+    };
+    let mut sequence: Sequence = actions
+        .chain([Action::LoseManagers])
+        .enumerate()
+        .map(step)
+        .collect();
+    let mut runner = Runner::default();
+    runner.run(2, &mut sequence).unwrap();
     assert_eq!(runner.accepted, sequence.len());
 }
 

@@ -123,6 +123,8 @@ impl<'a> Operator<'a> {
             Action::Protect(step) => self.protect(step),
             Action::Data(step) => self.change_data(step),
             Action::BreakSite(fault) => self.break_site(fault),
+            Action::UpdateImpossibly(change) => self.update_impossibly(change),
+            Action::LoseManagers => self.lose_managers(),
             Action::Up => self.bring_up(),
         }
     }

@@ -49,6 +49,21 @@ pub enum Action {
     Protect(Protection),
     BreakSite(SiteFault),
     Data(DataStep),
+    /// Of the database. It is rolled back.
+    UpdateImpossibly(Impossible),
+    /// The database crashes while its node has no quorum.
+    LoseManagers,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Impossible {
+    Constraint,
+    Reservation,
+    BindSource,
+}
+
+impl Impossible {
+    pub const ALL: [Impossible; 3] = [Self::Constraint, Self::Reservation, Self::BindSource];
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -194,6 +209,11 @@ const FAMILIES: &[Family] = &[
         share: 0.3,
         choose: choose_mistake,
     },
+    Family {
+        is_in_seed: |seed| seed % 4 < 2,
+        share: 0.2,
+        choose: choose_endurance,
+    },
 ];
 
 /// A longer sequence of the same seed begins with the shorter one.
@@ -288,6 +308,11 @@ fn choose_site_fault(rng: &mut ChaCha8Rng) -> Action {
 fn choose_mistake(rng: &mut ChaCha8Rng) -> Action {
     let tool = pick(rng, &[Tool::Shoal, Tool::Docker]);
     pick(rng, &[Action::RenameVolume(tool), Action::SecondStack(tool)])
+}
+
+fn choose_endurance(rng: &mut ChaCha8Rng) -> Action {
+    let update = Action::UpdateImpossibly(pick(rng, &Impossible::ALL));
+    pick(rng, &[update, update, Action::LoseManagers])
 }
 
 fn repair(action: Action) -> Option<Action> {

@@ -9,6 +9,7 @@ mod node_loss;
 mod operators;
 mod random;
 mod rebalance;
+mod remedies;
 mod replacements;
 mod restarts;
 mod schedules;
