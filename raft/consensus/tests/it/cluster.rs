@@ -202,13 +202,13 @@ async fn a_leader_refuses_pre_votes_right_after_a_join() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_closes_its_log_while_a_follower_hangs() {
-    const HANGS: Duration = Duration::from_secs(8);
     let dir = tempfile::tempdir().unwrap();
     let mut managers = three(dir.path()).await;
-    managers[2].freeze(HANGS);
+    managers[2].freeze(Duration::from_secs(5));
     managers[0].consensus.propose(&create("web")).await.unwrap();
     let began = Instant::now();
     managers.remove(0).close().await;
-    assert!(began.elapsed() < HANGS / 2, "{:?}", began.elapsed());
+    // The connection's pings would end the stream after three seconds.
+    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
     managers.into_iter().for_each(Manager::kill);
 }
