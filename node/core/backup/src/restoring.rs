@@ -1,6 +1,6 @@
 //! What a restore's request means: which snapshots, which file, and which names beside the live data.
 
-use crate::records::{is_live, share_data};
+use crate::records::{contents, is_live, share_data};
 use crate::sets::Mount;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{EMPTY_VERSION, RestoreData, Source, SourceKind, StoredSnapshot};
@@ -142,12 +142,19 @@ pub fn locate(path: &str, items: &[String], mounts: &[Mount]) -> Result<(String,
     }
 }
 
-/// The name that `--as` gives a volume or folder of `stack`. `is_alone` if the request has nothing else.
-pub fn name_beside(request: &RestoreData, stack: &str, item: &str, is_alone: bool) -> String {
-    let (new, base) = (
-        request.as_name.trim_end_matches('/'),
-        item.rsplit('/').next().unwrap_or(item),
-    );
+/// The name that `--as` gives a volume or folder of `stack`. `is_alone` if the request has nothing else. A folder's name begins with
+/// as many parents as distinguish it from the `others`.
+pub fn name_beside(
+    request: &RestoreData,
+    stack: &str,
+    item: &str,
+    others: &[&str],
+    is_alone: bool,
+) -> String {
+    let mut ends = item.rmatch_indices('/').map(|(index, _)| &item[index..]);
+    let end = ends.find(|end| others.iter().all(|other| *other == item || !other.ends_with(end)));
+    let base = &end.unwrap_or(item).trim_start_matches('/').replace('/', "-");
+    let new = request.as_name.trim_end_matches('/');
     if request.name == item || (is_alone && new.starts_with('/')) {
         return new.to_owned();
     } else if new.starts_with('/') {
@@ -158,6 +165,21 @@ pub fn name_beside(request: &RestoreData, stack: &str, item: &str, is_alone: boo
         "{new}_{}",
         own.replace(|c: char| !c.is_ascii_alphanumeric() && !"_.-".contains(c), "-")
     )
+}
+
+/// Whether `other` has the backups of a service's data from before its Compose project became a stack.
+pub fn is_predecessor(source: &Source, other: &Source) -> bool {
+    let (x, y) = (&source.subject, &other.subject);
+    (x.kind, y.kind) == (SourceKind::Service, SourceKind::Container)
+        && is_live(source)
+        && !(is_live(other) || other.awaits_approval() || y.dump || x.stack.is_empty())
+        && (&x.stack, &x.node_id) == (&y.stack, &y.node_id)
+        && contents(x).any(|name| contents(y).any(|old| old == name))
+}
+
+/// Whether a snapshot of either can take the place of the other's.
+pub fn is_same_data(a: &Source, b: &Source) -> bool {
+    share_data(a, b) || is_predecessor(a, b) || is_predecessor(b, a)
 }
 
 /// Whether `other` has the backups of the same container from a time when it had another name.
@@ -234,13 +256,16 @@ mod tests {
             ("shop_data", "old", "shop_data", "old"),
             ("shop", "old", "/srv/pg data", "old_pg-data"),
             ("shop", "/old/", "/srv/pg", "/old/pg"),
+            ("shop", "old", "/srv/db/data", "old_db-data"),
+            ("shop", "/old", "/srv/up/data", "/old/up-data"),
         ] {
             let request = RestoreData {
                 name: name.into(),
                 as_name: as_name.into(),
                 ..Default::default()
             };
-            assert_eq!(name_beside(&request, "shop", item, false), expected);
+            let others = ["/srv/pg", "/srv/db/data", "/srv/up/data"];
+            assert_eq!(name_beside(&request, "shop", item, &others, false), expected);
             assert!(
                 check(&request).is_ok()
                     && check(&RestoreData {

@@ -14,7 +14,7 @@ use shoal_api_types::labels::{ServiceOptions, is_disposable};
 use shoal_api_types::swarm::PromoteRequest;
 use shoal_node_core_backup::dumps;
 use shoal_node_core_cluster::volumes::restore::{Restore, lost};
-use shoal_node_core_cluster::volumes::restore_hold;
+use shoal_node_core_cluster::volumes::{records, restore_hold};
 use shoal_raft_objects::standby::Phase;
 use shoal_raft_objects::{Service, TaskState};
 use shoal_raft_store::State;
@@ -236,7 +236,8 @@ impl Scheduler {
                 continue;
             }
             let why = format!(
-                "no snapshot has {volume}: to start without that data, run `shoal volume release {volume}`"
+                "no snapshot has {volume}: to start without that data, run `{}`",
+                records::release_command(&state, copy)
             );
             all.push((
                 replica,
@@ -348,7 +349,7 @@ impl Scheduler {
             later.map(|job| job.spec.name.clone()).collect(),
             "{} ran after this version: if the data needs that, repeat it with `shoal service run`",
         );
-        if oldest.subject.kind == SourceKind::Container && !stack.is_empty() {
+        if oldest.subject.kind == SourceKind::Container && !stack.is_empty() && servers.is_empty() {
             let advice = match order.meaning.sets.is_empty() {
                 true => "it has no containers here: start it with `docker compose up -d`".to_owned(),
                 false => format!(

@@ -288,11 +288,16 @@ impl Scheduler {
                 .restored_folders
                 .iter()
                 .any(|(id, outer)| *id == node.id && outer != *path && Path::new(path).starts_with(outer));
+            // A stack continues the data of the Compose project that it was.
+            let is_heir = |other: &Subject| {
+                (subject.kind, other.kind) == (SourceKind::Container, SourceKind::Service)
+                    && !subject.stack.is_empty()
+                    && other.stack == subject.stack
+            };
             let is_taken = meaning.sets.iter().all(|set| !has(&set.subject, path))
-                && meaning
-                    .others
-                    .iter()
-                    .any(|set| set.subject.node_id == node.id && has(&set.subject, path));
+                && meaning.others.iter().any(|set| {
+                    set.subject.node_id == node.id && has(&set.subject, path) && !is_heir(&set.subject)
+                });
             let record = records::get(state, path, &node.id.as_str().into());
             let is_substitute = record.is_some_and(|copy| copy.missing && !copy.reverted);
             let is_former = subject.kind == SourceKind::Service

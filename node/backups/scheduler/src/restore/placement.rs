@@ -204,7 +204,7 @@ impl Scheduler {
     pub(super) async fn survey_beside(&self, order: &Order, choice: &Choice, is_alone: bool) -> Result<()> {
         let state = self.state()?.unwrap_or_default();
         for item in &choice.items {
-            let name = restoring::name_beside(&order.request, &choice.subject.stack, item, is_alone);
+            let name = name_beside(order, choice, item, is_alone);
             if records::named(&state, &name).any(|copy| copy.state == CopyState::Current) {
                 self.swarm.manager_control()?.volume_records(Some(&name)).await?;
             }
@@ -234,7 +234,7 @@ impl Scheduler {
             .collect();
         let mut names = BTreeMap::new();
         for item in &choice.items {
-            let name = restoring::name_beside(&order.request, &choice.subject.stack, item, is_alone);
+            let name = name_beside(order, choice, item, is_alone);
             if name == *item || records::named(&state, &name).any(|copy| copy.state == CopyState::Current) {
                 return Err(Error::conflict(format!(
                     "{name} is the data of a service: choose another name for --as, or remove that volume first"
@@ -249,6 +249,12 @@ impl Scheduler {
         }
         Ok((node, names))
     }
+}
+
+fn name_beside(order: &Order, choice: &Choice, item: &str, is_alone: bool) -> String {
+    let present = order.meaning.subjects().flat_map(|(_, subject)| &subject.folders);
+    let others = Vec::from_iter(present.chain(&choice.items).map(String::as_str));
+    restoring::name_beside(&order.request, &choice.subject.stack, item, &others, is_alone)
 }
 
 /// The id of the only node that can take the version, if there is no choice.

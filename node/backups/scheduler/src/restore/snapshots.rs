@@ -57,12 +57,12 @@ impl Scheduler {
         } else {
             &needed
         };
-        // `shoal data ls` lists the snapshots under all names that a container has had. TARGET/NAME means one series.
+        // `shoal data ls` lists the snapshots under all names that the data has had. TARGET/NAME means one series.
         let mut renamed = self.stored_sources().await?;
         renamed.retain(|other| {
             let time = |source: &Source| source.last.as_ref().map(|last| last.time);
             let continues = |source: &Source| {
-                restoring::is_other_name(source, other)
+                (restoring::is_other_name(source, other) || restoring::is_predecessor(source, other))
                     && (version.is_some() || request.at.is_some() || time(other) > time(source))
             };
             order.is_managed
@@ -139,7 +139,7 @@ impl Scheduler {
             };
             let is_needed = needed
                 .iter()
-                .any(|source| records::share_data(source, &series.source));
+                .any(|source| restoring::is_same_data(source, &series.source));
             found.extend(
                 snapshot
                     .filter(|snapshot| is_needed || is_exact(snapshot))
@@ -162,7 +162,7 @@ impl Scheduler {
             chosen
                 .iter()
                 .flat_map(|choice| &choice.backup)
-                .any(|backup| records::share_data(&backup.source, source))
+                .any(|backup| restoring::is_same_data(&backup.source, source))
         };
         let mut superseded = Vec::new();
         for (series, snapshot) in found {
@@ -204,7 +204,7 @@ impl Scheduler {
         let is_later = |source: &Source, time| {
             let own = all
                 .iter()
-                .filter(|series| records::share_data(&series.source, source));
+                .filter(|series| restoring::is_same_data(&series.source, source));
             source.active
                 && !source.awaits_restore
                 && source.since > time
@@ -240,6 +240,11 @@ impl Scheduler {
                     other.target, other.name, snapshot.id
                 );
                 choices.failed.push((name, Err(Error::not_found(why))));
+            } else if request.at.is_some()
+                && let Some(first) = first_time(&all, source)
+            {
+                let why = format!("it has no snapshot of that time: the oldest is of {first}");
+                choices.failed.push((name, Err(Error::not_found(why))));
             } else {
                 let why = format!(
                     "it has no snapshot of that run or time: see `shoal data ls {name}`, and choose by --at, or restore the others by their names"
@@ -248,7 +253,9 @@ impl Scheduler {
             }
         }
         for source in records::one_for_each_data_set(meant.clone()) {
-            if !is_single && !source.active && !needed.iter().any(|other| records::share_data(other, &source))
+            if !is_single
+                && !source.active
+                && !needed.iter().any(|other| restoring::is_same_data(other, &source))
             {
                 progress.report(
                     &source.name,
@@ -316,7 +323,17 @@ impl Scheduler {
     }
 }
 
-/// The newest snapshot up to `at` in which an ended source has this one's data, as before a Compose project became a stack.
+fn first_time(all: &[Series], source: &Source) -> Option<Timestamp> {
+    let own = all
+        .iter()
+        .filter(|series| restoring::is_same_data(&series.source, source));
+    let times = own
+        .flat_map(|series| &series.snapshots)
+        .map(|snapshot| snapshot.time.seconds);
+    Some(Timestamp::from_unix(times.min()?, 0))
+}
+
+/// The newest snapshot up to `at` in which an ended source has this one's data, as on the node that a stack has left.
 fn under_other_name<'a>(
     all: &'a [Series],
     source: &Source,

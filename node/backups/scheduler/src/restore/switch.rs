@@ -2,6 +2,7 @@
 
 use super::choice::Choice;
 use super::disks::unless_full;
+use super::meaning::Holder;
 use super::{Order, Outcome};
 use crate::Scheduler;
 use crate::progress::Progress;
@@ -13,8 +14,10 @@ use shoal_api_types::backup::{
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::{records, restoring};
+use shoal_node_core_cluster::data;
 use shoal_node_core_cluster::keys::Key;
 use shoal_node_core_cluster::volumes::restore_hold;
+use shoal_raft_store::State;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -86,6 +89,7 @@ impl Scheduler {
         }
         let state = self.state()?.unwrap_or_default();
         let services = super::application::to_stop(&state, order, plan, progress);
+        check_unmoved(&state, order, &services)?;
         self.check_room(&state, plan, !services.is_empty()).await?;
         let is_fresh = !restore_hold::held(&state).any(|(service, _)| services.contains(&service.spec.name));
         if !services.is_empty() {
@@ -413,6 +417,23 @@ impl Scheduler {
             .unwrap_or_default()
             .name
     }
+}
+
+/// After a move or failover during the download, the switch would leave the live data behind instead of keeping it as a version.
+fn check_unmoved(state: &State, order: &Order, services: &BTreeSet<String>) -> Result<()> {
+    let present = data::sets(state);
+    for Holder { name, subject, .. } in &order.meaning.sets {
+        let own = present.iter().filter(|set| set.name() == *name);
+        let nodes = Vec::from_iter(own.filter_map(|set| Some(set.node.as_ref()?.as_str())));
+        if !(subject.node_id.is_empty() || nodes.is_empty() || nodes.contains(&subject.node_id.as_str()))
+            && subject.members.iter().any(|member| services.contains(member))
+        {
+            return Err(Error::conflict(format!(
+                "{name} has moved to another node meanwhile, so nothing was changed: repeat the command"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn nodes_of(plan: &RestorePlan) -> BTreeSet<&str> {

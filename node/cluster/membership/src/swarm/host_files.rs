@@ -25,6 +25,8 @@ pub trait HostStored: Stored + Serialize + DeserializeOwned {
     fn restored(self) -> Self {
         self
     }
+    /// Follows the host's change of id. A single host's is empty.
+    fn change_node(&mut self, _old: &str, _new: &str) {}
 }
 
 impl HostStored for Webhook {
@@ -58,6 +60,14 @@ impl HostStored for BackupSource {
             ..self
         }
     }
+
+    /// Only the id shows that a removed container's host folders are this node's. One that awaits a restore was another host's.
+    fn change_node(&mut self, old: &str, new: &str) {
+        let subject = &mut self.source.subject;
+        if subject.kind == SourceKind::Container && subject.node_id == old && !self.source.awaits_restore {
+            subject.node_id = new.into();
+        }
+    }
 }
 
 pub struct HostFiles {
@@ -77,10 +87,10 @@ impl HostFiles {
     }
 
     /// The writes that add their contents to a new cluster. A restored object of the same name wins.
-    pub(super) fn copy_into(&self, cluster: &mut Cluster, restored: &State) -> Vec<Write> {
-        let mut writes = self.webhooks.copy_into(cluster, restored);
-        writes.extend(self.backup_targets.copy_into(cluster, restored));
-        writes.extend(self.backup_sources.copy_into(cluster, restored));
+    pub(super) fn copy_into(&self, cluster: &mut Cluster, node: &NodeId, restored: &State) -> Vec<Write> {
+        let mut writes = self.webhooks.copy_into(cluster, node, restored);
+        writes.extend(self.backup_targets.copy_into(cluster, node, restored));
+        writes.extend(self.backup_sources.copy_into(cluster, node, restored));
         writes
     }
 
@@ -110,7 +120,8 @@ impl HostFiles {
             target.paused = target.paused.or(is_recoverable.then_some(PauseReason::Existing));
         };
         self.webhooks.take_back(state, |_| ()).await?;
-        self.backup_sources.take_back(state, |_| ()).await?;
+        let disown = |record: &mut BackupSource| record.change_node(node.as_str(), "");
+        self.backup_sources.take_back(state, disown).await?;
         self.backup_targets.take_back(state, pause).await?;
         Ok(true)
     }
@@ -159,16 +170,21 @@ impl<T: HostStored> HostFile<T> {
         host
     }
 
-    fn copy_into(&self, cluster: &mut Cluster, restored: &State) -> Vec<Write> {
+    fn copy_into(&self, cluster: &mut Cluster, node: &NodeId, restored: &State) -> Vec<Write> {
         let (cached, table) = (self.cached.borrow(), T::table(restored));
         for own in cached.iter() {
             cluster.required_levels.managers = cluster.required_levels.managers.max(own.feature().0);
         }
         let new = cached
             .iter()
-            .filter(|own| table.named(own.name()).next().is_none());
+            .filter(|own| table.named(own.name()).next().is_none())
+            .map(|own| {
+                let mut own = T::clone(own);
+                own.change_node("", node.as_str());
+                own
+            });
         let old = table.iter().map(|old| T::clone(old).restored());
-        difference(restored, old.chain(new.map(|own| T::clone(own))).collect())
+        difference(restored, old.chain(new).collect())
     }
 
     /// The swarm's object of the same name wins.

@@ -151,7 +151,9 @@ impl Swarm {
             ..Default::default()
         };
         new.certificate.record(&mut node);
-        let stored = parts.files.copy_into(&mut new.cluster, &consensus.state());
+        let stored = parts
+            .files
+            .copy_into(&mut new.cluster, &node.id, &consensus.state());
         let mut proposal = Proposal {
             at: now(),
             writes: vec![Write::Create(new.cluster.into()), Write::Create(node.into())],

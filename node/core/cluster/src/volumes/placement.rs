@@ -53,8 +53,9 @@ impl Binding {
             (Some(node), _) => format!("volume {volume} is on {}{more}", node.display_name()),
             (None, Some(record)) => format!(
                 "volume {volume} is on a removed node ({}): restore it with `shoal data restore` or `shoal volume restore`, choose another copy with \
-                 `shoal volume use`, or start without it after `shoal volume release {volume}`",
-                record.hostname
+                 `shoal volume use`, or start without it after `{}`",
+                record.hostname,
+                records::release_command(state, record)
             ),
             (None, None) => format!("volume {volume} is on a removed node"),
         };

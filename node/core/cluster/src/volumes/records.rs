@@ -349,6 +349,16 @@ pub fn release(state: &State, name: &str, node: Option<&NodeId>) -> Result<Vec<W
         .collect())
 }
 
+/// The command that gives up this copy alone. Other replicas may have volumes of the same name.
+pub fn release_command(state: &State, copy: &Volume) -> String {
+    let mut all = named(state, &copy.name);
+    match all.any(|other| other.node != copy.node && other.state == CopyState::Current) {
+        // A removed node is known only by its id.
+        true => format!("shoal volume release {}/{}", copy.node, copy.name),
+        false => format!("shoal volume release {}", copy.name),
+    }
+}
+
 fn check_idle<'a>(
     state: &'a State,
     name: &str,

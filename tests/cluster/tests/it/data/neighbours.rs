@@ -234,27 +234,54 @@ fn a_shell_in_a_restored_folder_does_not_serve_the_kept_version() {
 
 #[test]
 #[ignore = "slow: tests/run long data"]
-fn a_time_before_a_project_became_a_stack_names_its_snapshot() {
-    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
-    let host = &c.hosts[0];
-    add_target(host, c.world.dir());
-    let project = "-l com.docker.compose.project=shop -l com.docker.compose.service=web";
-    start(
-        host,
-        &format!("--name shop-web-1 {project} {SAVED} -v shop_data:/d"),
-    );
-    sh(host, "exec shop-web-1", "printf early >/d/f");
-    shoal(host, "backup run shop", 0, &[]);
+fn a_stack_restores_the_snapshots_of_the_project_that_it_was() {
+    let mut world = World::new();
+    let host = &single_host(&mut world);
+    let dir = host.dir().display();
+    add_target(host, world.dir());
+    for (project, mounts) in [
+        ("shop", format!("-v {dir}/up:/d -v shop_data:/e")),
+        ("blog", format!("-v {dir}/blog:/d")),
+    ] {
+        let labels = format!("-l com.docker.compose.project={project} -l com.docker.compose.service=web");
+        start(host, &format!("--name {project}-web-1 {labels} {SAVED} {mounts}"));
+        sh(
+            host,
+            &format!("exec {project}-web-1"),
+            "mkdir -p /e; printf early | tee /d/f /e/f",
+        );
+    }
+    shoal(host, "backup run", 0, &[]);
     let time = ok(host, "exec shop-web-1 date -u +%FT%TZ");
-    ok(host, "rm -f shop-web-1");
-    Project::new(host, "shop", &SHOP.replace("./up", "data")).expect(DEPLOY, 0, &[]);
-    sh(host, "exec shop_web.1", "printf late >/d/f; sleep 1");
-    shoal(host, "backup run shop", 0, &[]);
-    let output = run(&mut host.shoal_command(&["data", "restore", "shop", "--at", &time]));
-    let error = String::from_utf8_lossy(&output.stderr);
-    let command = error.split_once("run `shoal ").expect(&error).1;
-    shoal(host, command.split('`').next().unwrap(), 0, &[]);
-    assert_eq!(ok(host, "exec shop_web.1 cat /d/f"), "early");
+    let id = await_source(host, "shop-web-1", |source| source.last.is_some());
+    let id = id.last.unwrap().snapshot;
+    ok(host, "rm -f shop-web-1 blog-web-1");
+    ok(host, &format!("swarm init --advertise-addr {}", host.address));
+
+    script(host, "printf late >blog/f");
+    shoal(host, "data restore blog", 0, &[]);
+    script(host, "grep early blog/f");
+
+    let file = format!(
+        "volumes: {{data: }}\nservices:\n  web: {{image: IMAGE, command: sleep 999, stop_signal: SIGKILL, \
+         volumes: ['{dir}/up:/d', 'data:/e'], deploy: {{update_config: {{monitor: 300ms}}, \
+         labels: {{shoal.backup: store, shoal.backup.schedule: 'off'}}}}}}"
+    );
+    Project::new(host, "shop", &file).expect(DEPLOY, 0, &[]);
+    for version in [
+        format!("shop --at {time}"),
+        format!("shop_web --version {id}"),
+        format!("store/shop-web-1 --version {id}"),
+    ] {
+        sh(host, "exec shop_web.1", "printf late | tee /d/f /e/f; sleep 1");
+        shoal(host, "backup run shop_web", 0, &[]);
+        let text = shoal(host, &format!("data restore {version}"), 0, &["To go back"]);
+        assert!(!text.contains("docker compose"), "{text}");
+        assert_eq!(ok(host, "exec shop_web.1 cat /d/f /e/f"), "earlyearly");
+    }
+    shoal(host, "data restore shop --at 2h", 1, &["the oldest is of"]);
+    shoal(host, "data restore shop", 0, &[]);
+    assert_eq!(ok(host, "exec shop_web.1 cat /d/f /e/f"), "latelate");
 }
 
 #[test]

@@ -256,6 +256,12 @@ fn sticky_replicas_wait_for_their_data_after_a_recovery() {
     world.state.apply(world.state.applied() + 1, &later);
     world.settle();
     assert!(world.places("db").contains("removed node"));
+    assert!(world.places("db").contains("`shoal volume release data`"));
+    let copy = records::named(&world.state, "cache").next().expect("a copy");
+    assert_eq!(
+        records::release_command(&world.state, copy),
+        format!("shoal volume release {}/cache", copy.node)
+    );
     assert!(world.state.tasks().iter().all(|task| task.node_id.is_empty()));
 
     let subject = Subject {
