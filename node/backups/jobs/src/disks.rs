@@ -32,8 +32,13 @@ impl Jobs {
         Ok(())
     }
 
+    /// The mount point that makes a host path show other files than those of its backups.
+    pub async fn changed_mount(&self, path: &str) -> Option<String> {
+        self.engine.volumes.changed_mount(path).await
+    }
+
     async fn check_disk(&self, path: &str, reset: bool) -> Result<()> {
-        let Some(point) = self.engine.volumes.changed_mount(path).await else {
+        let Some(point) = self.changed_mount(path).await else {
             return Ok(());
         };
         if reset {

@@ -8,9 +8,11 @@ use shoal_node_core_backup::protected;
 use shoal_raft_objects::BackupSource;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Well within the time for a node's report.
+const MOUNTS_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUESTS_MAX: usize = 64;
 
 impl Scheduler {
@@ -48,6 +50,23 @@ impl Scheduler {
             .ok()?
             .ok()?;
         Some((node_id, names))
+    }
+
+    /// The part of this node's `data` whose backed-up folders show other files, each with the mount point that has changed.
+    pub async fn changed_mounts<'a>(&self, data: &'a [Subject]) -> Vec<(&'a Subject, String)> {
+        let (record, (own, _)) = (self.jobs.protected(), self.swarm.known_nodes());
+        let (mut found, deadline) = (Vec::new(), Instant::now() + MOUNTS_TIMEOUT);
+        for data in data {
+            for path in &data.folders {
+                if record.get(path) == Some(&own.id)
+                    && let Ok(Some(point)) = timeout_at(deadline, self.jobs.changed_mount(path)).await
+                {
+                    found.push((data, point));
+                    break;
+                }
+            }
+        }
+        found
     }
 
     /// The part of this node's `data` whose backups have ended because it joined or left a swarm.

@@ -33,4 +33,4 @@ pub mod unsaved;
 
 pub use backups::Backups;
 pub use list::{ClusterView, Input, Response, list};
-pub use unprotected::ended_backup;
+pub use unprotected::{changed_mount, ended_backup};

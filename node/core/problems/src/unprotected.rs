@@ -1,7 +1,7 @@
 //! Advice on data that has no backup: one entry for each stack. What a label's backup omits is the problem `backup-partial`.
 
 use crate::backups::Backups;
-use crate::codes::{BACKUP_ENDED, DATA_UNPROTECTED};
+use crate::codes::{BACKUP_ENDED, DATA_MISSING, DATA_UNPROTECTED};
 use shoal_api_types::backup::{SourceKind, Subject};
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
 use shoal_node_core_backup::scope::OMITS_FOLDERS;
@@ -99,6 +99,23 @@ pub fn ended_backup(node_id: &str, data: &Subject) -> Problem {
         stack: data.stack.clone(),
         hint: format!("unless there is a default target: {ADD_TARGET}; {DISPOSABLE}"),
         ..BACKUP_ENDED.because("its backups ended when its host joined or left a swarm")
+    }
+}
+
+/// For a plain container, which a user can start without its disk.
+pub fn changed_mount(node_id: &str, data: &Subject, point: &str) -> Problem {
+    let name = &data.owner;
+    Problem {
+        id: format!("data/{node_id}/{name}/mount"),
+        kind: ProblemKind::Container,
+        name: name.clone(),
+        stack: data.stack.clone(),
+        detail: format!("the mount at {point} has changed"),
+        hint: format!(
+            "mount the disk and run `shoal restart {name}`, or accept the present files with `shoal backup run --reset {name}`"
+        ),
+        ..DATA_MISSING
+            .because("a host folder shows other files than before: check first that the disk is mounted")
     }
 }
 

@@ -9,6 +9,7 @@ use shoal_node_core_host::binds;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -49,6 +50,25 @@ impl HostPaths {
                 "examine {path}: its file system does not respond"
             ))),
         }
+    }
+
+    /// Of a folder that is not created yet, only the disk is known.
+    pub async fn examine_or_parent(&self, path: &str, deadline: Instant) -> HostPath {
+        let mut nearest = path;
+        while let Ok(seen) = self.examine(nearest, deadline).await {
+            if let Some(mut seen) = seen {
+                if nearest != path {
+                    seen.origin.stamp.clear();
+                    seen.origin.inner.clear();
+                }
+                return seen;
+            }
+            match Path::new(nearest).parent().and_then(Path::to_str) {
+                Some(parent) => nearest = parent,
+                None => break,
+            }
+        }
+        HostPath::default()
     }
 
     fn begin(&self, path: &str) -> Result<watch::Receiver<Option<Outcome>>> {

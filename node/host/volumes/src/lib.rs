@@ -22,6 +22,7 @@ pub mod pipe;
 mod plugin;
 mod prune;
 mod reach;
+mod restarts;
 mod restore;
 mod space;
 mod standby;

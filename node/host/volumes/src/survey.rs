@@ -2,7 +2,7 @@
 
 use crate::api::Volumes;
 use crate::error::{Error, Result, blocking, io};
-use crate::host_paths::{HostPath, mount_table};
+use crate::host_paths::mount_table;
 use crate::locks::Hold;
 use crate::table::{Volume, VolumeTable};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -122,7 +122,11 @@ impl Volumes {
             false => self.table.driver().bound_path(name),
         };
         let folder = match path {
-            Some(path) => Some(self.examine_or_parent(&path).await),
+            Some(path) => Some(
+                self.host_paths
+                    .examine_or_parent(&path, Instant::now() + TIMEOUT)
+                    .await,
+            ),
             None => None,
         };
         let (table, name) = (self.table.clone(), name.to_owned());
@@ -146,25 +150,6 @@ impl Volumes {
             false => table.changed_mount(&path, &seen),
         };
         tokio::task::spawn_blocking(compare).await.ok()?
-    }
-
-    /// Of a folder that is not created yet, only the disk is known.
-    async fn examine_or_parent(&self, path: &str) -> HostPath {
-        let (deadline, mut nearest) = (Instant::now() + TIMEOUT, path);
-        while let Ok(seen) = self.host_paths.examine(nearest, deadline).await {
-            if let Some(mut seen) = seen {
-                if nearest != path {
-                    seen.origin.stamp.clear();
-                    seen.origin.inner.clear();
-                }
-                return seen;
-            }
-            match Path::new(nearest).parent().and_then(Path::to_str) {
-                Some(parent) => nearest = parent,
-                None => break,
-            }
-        }
-        HostPath::default()
     }
 
     /// Of a volume that is known without asking a plugin.

@@ -117,6 +117,27 @@ impl VolumeTable {
         self.of_host(&known).changed_mount(&now, &seen.real).cloned()
     }
 
+    /// Remembers the disk of a container's host path. With `checks`, returns the mount point instead if it has lost its disk.
+    /// The path's own origin stays, because only a user can decide that other files may supersede its backups.
+    pub(super) fn trace_start(&self, path: &str, seen: &HostPath, checks: bool) -> Option<String> {
+        let now = self.of_host(&seen.origin);
+        if now.mount.is_empty() {
+            return None;
+        }
+        let started = self.trace(Trace::Started, path);
+        let known = started.and_then(|text| serde_json::from_str::<Origin>(&text).ok());
+        if let Some(known) = known.or_else(|| self.origin(path)).filter(|_| checks)
+            && (known.stamp.is_empty() || known.stamp != now.stamp)
+            && !now.on_network
+            // The mount point itself may be gone.
+            && (known.is_unmounted(&now, &seen.real) || known.is_unmounted(&now, path))
+        {
+            return Some(known.mount);
+        }
+        self.set_trace(Trace::Started, path, serde_json::to_string(&now).ok().as_deref());
+        None
+    }
+
     /// Without the mounts that the daemon or a container makes: a task that waited for its own mount would never start.
     fn of_host(&self, origin: &Origin) -> Origin {
         let is_shared = |point: &str| {

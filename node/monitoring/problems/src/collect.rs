@@ -9,7 +9,9 @@ use shoal_api_types::labels::BACKUP;
 use shoal_api_types::problems::{NodeReport, ProblemList};
 use shoal_node_core_access::stack_of;
 use shoal_node_core_problems::containers::Container;
-use shoal_node_core_problems::{Backups, ClusterView, Input, Response, ended_backup, host, list};
+use shoal_node_core_problems::{
+    Backups, ClusterView, Input, Response, changed_mount, ended_backup, host, list,
+};
 use shoal_node_engine::Owner;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -37,6 +39,11 @@ impl ProblemService {
             report
                 .problems
                 .push(ended_backup(&self.swarm.known_nodes().0.id, data));
+        }
+        for (data, point) in self.backups.changed_mounts(&report.data).await {
+            report
+                .problems
+                .push(changed_mount(&self.swarm.known_nodes().0.id, data, &point));
         }
         let findings = self.overlays.lasting_findings();
         report

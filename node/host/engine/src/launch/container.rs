@@ -11,7 +11,7 @@ use crate::events::Events;
 use crate::state::{EXIT, Record, Run, Waiting};
 use crate::views::Views;
 use crate::volumes::VolumeTable;
-use shoal_node_core_host::lifecycle::Phase;
+use shoal_node_core_host::lifecycle::{Phase, Policy};
 use shoal_node_drivers_shim::Launcher;
 use shoal_node_networks::{Driver, NetworkTable};
 use std::path::Path;
@@ -50,6 +50,12 @@ impl Starter {
         crate::files::remove_file(&dir.join(EXIT)).map_err(io("clear the last exit of", &record.id))?;
         let registry = &self.preparer.registry;
         super::second_server::refuse(registry, record)?;
+        if record.task_id().is_none() && record.rules().policy != Policy::No {
+            let by_policy = run.state.phase == Phase::Restarting && !run.state.is_stopping();
+            self.volumes
+                .check_disks(&record.mount_points(), by_policy)
+                .await?;
+        }
         let network = namespaces::network(registry, record)?;
         let joins = record.sandbox().is_some() || matches!(network, namespaces::Network::Of { .. });
         if !joins && !record.config.network_disabled {

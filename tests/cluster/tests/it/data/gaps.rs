@@ -127,6 +127,48 @@ fn a_container_without_a_disk_in_its_folder_is_not_backed_up() {
 
 #[test]
 #[ignore = "slow: tests/run long data"]
+fn a_restart_policy_waits_for_the_disk_of_a_folder() {
+    unshare_mounts();
+    let mut world = World::new();
+    let point = world.dir().join("mnt");
+    fs::create_dir(&point).unwrap();
+    let disk = mount(&point);
+    let mut host = single_host(&mut world);
+    add_target(&host, world.dir());
+    for (name, labels) in [("saved", LABELS), ("plain", "-l a")] {
+        let run = format!(
+            "run -d --name {name} --restart always --stop-signal KILL {labels} -v {}/{name}:/d {IMAGE}",
+            point.display()
+        );
+        sh(&host, &run, "touch /d/started; exec sleep 999");
+        await_file(&point.join(name).join("started"));
+    }
+    shoal(&host, "backup run saved", 0, &[]);
+
+    host.crash();
+    fs::remove_file(point.join("plain/started")).unwrap();
+    drop(disk);
+    host.start();
+    for name in ["saved", "plain"] {
+        eventually("the container waits", LIMIT, || {
+            assert!(!point.join(name).exists(), "{name} has started without its disk");
+            let error = ok(&host, &format!("inspect --format {{{{.State.Error}}}} {name}"));
+            error.contains("has lost its disk").then_some(())
+        });
+    }
+    shoal(&host, "status", 1, &["plain", "saved"]);
+    ok(&host, "restart saved");
+    await_file(&point.join("saved/started"));
+    await_problem(&host, "saved=data-missing", true);
+
+    let _disk = mount(&point);
+    await_file(&point.join("plain/started"));
+    ok(&host, "restart saved");
+    await_problem(&host, "saved=data-missing", false);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
 fn a_replica_waits_for_an_inner_disk_and_a_network_mount() {
     unshare_mounts();
     let c = Cluster::form(1, 0);

@@ -14,6 +14,8 @@ use shoal_node_drivers_shim::Exit;
 
 impl Actor {
     pub(super) async fn handle(&mut self, input: Input) {
+        // No client has waited for a start by the restart policy, so its failure is not this request's.
+        self.waiters.take_failure();
         match input {
             Input::Update { reply, .. } | Input::Connect { reply, .. } | Input::Disconnect { reply, .. }
                 if self.record.recreate.is_some() =>
