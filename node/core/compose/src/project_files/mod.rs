@@ -12,10 +12,12 @@ mod recorded;
 mod single;
 pub(crate) mod takeover;
 
-use crate::{Cluster, Findings, Stack};
+use crate::{Cluster, Finding, Findings, Stack};
 use shoal_api_types::labels::SELINUX_RELABEL;
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ContainerSpec, VolumeRecord};
+use shoal_node_core_cluster::data::protection;
+use shoal_node_core_cluster::validate;
 use shoal_node_core_host::project_files::of_mount;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -131,6 +133,10 @@ pub fn attach(
             .container_spec
             .iter_mut()
             .for_each(relabel_only_binds);
+        if let Err(why) = validate::protection(&protection::as_stored(None, &service.spec), None) {
+            let key = format!("services.{}.volumes", service.key);
+            writer.findings.refusals.insert(Finding::new(&key, why.0));
+        }
         let Some(deployed) = deployed else {
             continue;
         };

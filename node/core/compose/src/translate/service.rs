@@ -8,6 +8,7 @@ use crate::reader::Entry;
 use crate::stack::IMAGE_LABEL;
 use crate::{Content, Service};
 use serde_json::json;
+use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ServiceSpec, TaskSpec};
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::{defaults, http, validate};
@@ -231,7 +232,12 @@ fn validate_spec(spec: &ServiceSpec) -> Result<(), Box<dyn std::error::Error>> {
     validate::choices(spec)?;
     labels::check_service(spec, None)?;
     validate::service(spec)?;
-    validate::protection(&protection::as_stored(None, spec), None)?;
+    // `project_files::attach` checks the binds that remain.
+    let mut stored = protection::as_stored(None, spec);
+    if let Some(container) = &mut stored.task_template.container_spec {
+        container.mounts.retain(|mount| mount.kind != MountType::Bind);
+    }
+    validate::protection(&stored, None)?;
     http::requested(spec)?;
     shoal_node_core_schedule::check(spec)?;
     validate::task(&spec.task_template)?;

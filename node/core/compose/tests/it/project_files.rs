@@ -330,3 +330,28 @@ fn only_host_paths_are_relabelled_for_selinux() {
     assert_eq!(container["Labels"]["shoal.selinux.relabel"], "/b:Z,/c:z");
     assert_eq!(container["Privileges"]["SELinuxContext"]["Level"], "s0:c1,c2");
 }
+
+#[test]
+fn only_a_bind_that_remains_prevents_automatic_failover() {
+    let client = Client {
+        on_node: "/p/used",
+        ..Client::default()
+    };
+    for (source, is_refused) in [("/p/data", false), ("/p/used", true), ("/srv/data", true)] {
+        let mut stack = stack(&format!(
+            "db: {{image: i, volumes: [{{type: bind, source: {source}, target: /d}}], \
+             x-shoal: {{volumes: {{standby: 1m, failover: auto}}}}}}"
+        ));
+        let cluster = cluster();
+        let mut findings = attach(&mut stack, &client, &cluster, &[]).1.refusals;
+        findings.extend(plan(&stack, &cluster, &[], false).findings.refusals);
+        let refusals = text(&findings);
+        match is_refused {
+            true => assert!(
+                refusals.contains(&format!("bind mount of {source}")),
+                "{refusals}"
+            ),
+            false => assert_eq!(refusals, ""),
+        }
+    }
+}

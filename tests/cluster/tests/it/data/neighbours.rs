@@ -380,3 +380,16 @@ volumes: {data: }
         assert_eq!(ok(host, "exec app_db.1 cat /d/f"), "stack");
     }
 }
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_project_folder_can_have_automatic_failover() {
+    let c = Cluster::form(3, 0);
+    let host = &c.hosts[0];
+    let file = "services:\n  db: {image: IMAGE, command: sleep 999, stop_signal: SIGKILL, volumes: ['./files:/d'], \
+                x-shoal: {volumes: {standby: 2s, failover: auto}}}";
+    let project = Project::new(host, "app", file);
+    project.expect(&format!("{DEPLOY} --detach"), 0, &["the volume app_bind.files"]);
+    project.edit("compose.yaml", "./files:/d'", "./files:/d', '/srv/files:/e'");
+    project.expect(DEPLOY, 1, &["writable bind mount of /srv/files"]);
+}
