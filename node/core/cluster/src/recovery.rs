@@ -105,7 +105,8 @@ fn keep_as_stopped(state: &State, task: &Task) -> Option<Write> {
         && task.slot != 0
         && task.job_iteration.is_none()
         && version::last_task(state, task).is_some_and(|last| last.id == task.id)
-        && (version::after_stop(state, service, task).is_some() || depends::is_any_paused(state, service));
+        && (version::after_stop(state, service, task).is_some()
+            || depends::is_any_unfinished(state, service));
     is_needed.then(|| {
         let stopped = Task {
             // Its former node must not count as the place of its data.

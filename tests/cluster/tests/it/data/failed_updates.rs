@@ -55,7 +55,7 @@ fn a_backup_during_a_stuck_update_restarts_the_working_version() {
 fn a_stop_during_a_stuck_update_restarts_the_working_version() {
     let c = Cluster::form(1, 0);
     let host = &c.hosts[0];
-    create_db(&c, "");
+    create_db(&c, "--update-failure-action pause");
     stall_update(host, TOO_LARGE);
     shoal(host, "service stop db", 0, &[]);
     shoal(host, "service start -d db", 0, &[]);

@@ -121,6 +121,22 @@ fn a_failed_update_does_not_spread_through_a_stop() {
 }
 
 #[test]
+fn a_stuck_update_keeps_no_dependent_down_after_a_stop() {
+    for change in ["run 0s", "update web env=A=1"] {
+        let world = &mut World::new(1, 1);
+        play(world, &["create db", "create web shoal.depends-on=db", "run 20s"]);
+        play(world, &["update db cpus=99", change, "run 20s"]);
+        send(world, Stop, &["web", "db"], "10s");
+        send(world, Start, &["web", "db"], "10s");
+        assert_eq!(
+            ["db", "web"].map(|name| running(world, name).len()),
+            [1, 1],
+            "{change}"
+        );
+    }
+}
+
+#[test]
 fn an_update_during_a_held_restart_keeps_the_release() {
     let world = &mut World::new(1, 1);
     play(

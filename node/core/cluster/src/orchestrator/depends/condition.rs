@@ -1,7 +1,7 @@
 //! Whether a dependency, in its current spec, meets a condition.
 
 use super::graph::{Edge, edges};
-use super::{is_current, is_held, is_unreleased};
+use super::{is_current, is_held, is_resuming, is_unreleased};
 use crate::node_loss;
 use crate::orchestrator::{Slot, restart, runs, slot, update};
 use crate::task::{ended_by_itself, is_wanted, waits_for};
@@ -97,7 +97,9 @@ fn judge(state: &State, dependent: &Service, edge: &Edge<'_>) -> DependencyStatu
     } else if service.spec.mode.is_job() {
         judge_job(state, service, edge.condition)
     } else {
-        judge_replicas(state, service, edge.condition)
+        // A spec that ran before a stop needs its dependency in any version, so an unfinished update does not keep it down.
+        let takes_any = is_resuming(state, dependent) && !is_unreleased(state, dependent);
+        judge_replicas(state, service, edge.condition, takes_any)
     }
 }
 
@@ -156,7 +158,12 @@ fn judge_job(state: &State, job: &Service, condition: Condition) -> DependencySt
     )
 }
 
-fn judge_replicas(state: &State, service: &Service, condition: Condition) -> DependencyStatus {
+fn judge_replicas(
+    state: &State,
+    service: &Service,
+    condition: Condition,
+    takes_any: bool,
+) -> DependencyStatus {
     let mut slots = slot::group(state.tasks_of_service(&service.id).cloned().collect());
     // A global service is not updated on a paused node.
     let is_updated =
@@ -167,7 +174,8 @@ fn judge_replicas(state: &State, service: &Service, condition: Condition) -> Dep
         _ => slots.len().max(1) as u64,
     };
     for slot in &mut slots {
-        slot.tasks.retain(|task| is_current(state, service, task));
+        slot.tasks
+            .retain(|task| takes_any || is_current(state, service, task));
     }
     let (ready, behind): (Vec<_>, Vec<_>) = slots.iter().partition(|slot| {
         slot.wanted()

@@ -145,11 +145,12 @@ pub fn is_previous_held(state: &State, service: &Service) -> bool {
         && is_unreleased(state, &previous)
 }
 
-/// Whether the update of a direct dependency is paused.
-pub(crate) fn is_any_paused(state: &State, service: &Service) -> bool {
+/// Whether the update of a direct dependency is under way or paused.
+pub(crate) fn is_any_unfinished(state: &State, service: &Service) -> bool {
     edges(state, &service.spec)
         .iter()
-        .any(|edge| edge.service.is_some_and(update::is_paused))
+        .filter_map(|edge| edge.service)
+        .any(|other| update::is_under_way(other) || update::is_paused(other))
 }
 
 pub fn statuses(state: &State, service: &Service) -> Vec<DependencyStatus> {
@@ -242,8 +243,9 @@ pub(super) fn running_version(state: &State, service: &Service) -> Option<Servic
         .tasks_of_service(&service.id)
         .filter(|task| task.desired < TaskState::Remove);
     let model = tasks.max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))?;
-    // After a stop, the old version returns only if the new one cannot start.
-    (!was_stopped(model) || (has_hold_status(service) && update::is_paused(service)))
+    // After a stop, the old version returns only if the new one cannot start, or was already waiting for another update.
+    let was_waiting = || model.meta.touched > service.meta.version && is_any_unfinished(state, service);
+    (!was_stopped(model) || (has_hold_status(service) && (update::is_paused(service) || was_waiting())))
         .then(|| crate::task::version_of(service, model))
 }
 
