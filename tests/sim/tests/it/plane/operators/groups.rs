@@ -302,8 +302,6 @@ fn a_leftover_copy_is_named_and_never_just_removed() {
     model
         .disk(&node(3))
         .insert("app_data".into(), Volume::filled(vec![0]));
-    let empty = model.move_replica("app_db", &node(2)).unwrap_err();
-    assert!(empty.contains("is empty; the current copy is on n1"), "{empty}");
     let other = model.move_replica("app_db", &node(3)).unwrap_err();
     assert!(
         other.contains("the current copy is on n1") && other.contains("backup -o FILE n3/app_data"),
@@ -311,4 +309,6 @@ fn a_leftover_copy_is_named_and_never_just_removed() {
     );
     let stale = model.move_volume("app_data", &node(3), &node(2)).unwrap_err();
     assert!(stale.contains("the one on n1 is current"), "{stale}");
+    // Only its node knows whether an empty volume is a disk that awaits the data.
+    model.move_replica("app_db", &node(2)).unwrap();
 }
