@@ -93,7 +93,7 @@ impl VolumeTable {
             || (is_exposed && !top.is_dir())
         {
             return refuse(
-                "has another file system mounted in it: unmount that, or restore beside it with --as",
+                "has another file system mounted in it: restore the paths outside that one by one, or use --as",
             );
         }
         let shelf = match (is_outside, is_exposed) {
