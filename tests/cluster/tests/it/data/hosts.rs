@@ -185,6 +185,19 @@ fn a_recovery_during_a_paused_update_starts_the_working_version() {
 
 #[test]
 #[ignore = "slow: tests/run long data"]
+fn a_recovery_during_a_stuck_update_starts_the_working_version() {
+    let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    Project::new(host, "blog", BLOG).expect(DEPLOY, 0, &[]);
+    ok(host, "service update -d --reserve-cpu 9999 blog_db");
+    let new = &replace_host(&mut c);
+    shoal(new, "backup restore --all", 0, &[]);
+    await_exec(new, "blog_db.1", "cat /d/f", "rows");
+    await_exec(new, "blog_web.1", "echo up", "up");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
 fn a_restore_fails_if_the_service_rejects_the_data() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
