@@ -81,7 +81,8 @@ impl Context<'_> {
         let exit_code = container.map_or(0, |container| container.exit_code);
         let cause = match text::cause(error) {
             Cause::Unhealthy | Cause::NeverHealthy => HEALTH_FAILS.into(),
-            Cause::Exit => exited(exit_code),
+            // The managers end a task whose lease has expired, without an exit status.
+            Cause::Exit if !(task.status.node_fault && error.is_empty()) => exited(exit_code),
             _ => "its node had a fault".to_owned(),
         };
         let found = match replica.code {

@@ -7,7 +7,7 @@ use crate::{data, node_loss};
 use shoal_api_types::swarm::{ReplicaCode as Code, ReplicaPhase as Phase};
 use shoal_node_core_host::lifecycle::Crashes;
 use shoal_raft_objects::service::RestartCondition;
-use shoal_raft_objects::{Service, Task, TaskState, Time};
+use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -105,10 +105,13 @@ impl Replica {
             task.meta.entered.since(first) / u32::try_from(task.restarts - 1).unwrap_or(u32::MAX)
         });
         let interval = match last.zip(before) {
-            Some((last, before)) => has_crashed(before).then(|| last.meta.entered.since(before.meta.entered)),
+            Some((last, before)) => {
+                is_own_crash(before).then(|| last.meta.entered.since(before.meta.entered))
+            }
             None => mean,
         };
-        let interval = interval.filter(|interval| *interval < Crashes::WINDOW);
+        let may_loop = last.is_none_or(|last| is_own_crash(last));
+        let interval = interval.filter(|interval| may_loop && *interval < Crashes::WINDOW);
         if runs && now.since(task.meta.entered) >= recovery_time(interval.unwrap_or_default()) {
             return None;
         }
@@ -191,6 +194,11 @@ fn has_crashed(task: &Task) -> bool {
         TaskState::Complete => is_brief && is_prompt,
         state => matches!(state, TaskState::Failed | TaskState::Rejected),
     }
+}
+
+/// A task that ended by a fault of its node or by a promotion says nothing about the program.
+fn is_own_crash(task: &Task) -> bool {
+    has_crashed(task) && !task.status.node_fault && task.stop_reason != Some(StopReason::Promoted)
 }
 
 fn is_slow(task: &Task, now: Time) -> bool {

@@ -125,6 +125,22 @@ fn a_replicas_history_decides_its_problem() {
 }
 
 #[test]
+fn faults_of_nodes_and_promotions_are_no_crash_loop() {
+    use TaskState::*;
+    let fault: fn(&mut Task) = |task| task.status.node_fault = true;
+    let promotion: fn(&mut Task) = |task| task.stop_reason = Some(shoal_raft_objects::StopReason::Promoted);
+    for mark in [fault, promotion] {
+        for (state, code) in [(Running, ""), (Ready, "restarting")] {
+            for marked in [0..1, 1..2, 0..2] {
+                let mut scene = Scene::new(&[(Failed, ""), (Failed, ""), (state, "")]);
+                scene.tasks[marked.clone()].iter_mut().for_each(mark);
+                assert_eq!(scene.codes(5), code, "{marked:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_crash_loop_needs_no_task_history() {
     let mut scene = Scene::new(&[(TaskState::Running, "")]);
     (scene.tasks[0].restarts, scene.tasks[0].restarts_since) = (3, Some(Time(1)));
