@@ -164,6 +164,17 @@ impl Scheduler {
         self.run_check(&target, &source, subset).await
     }
 
+    /// Records damage that a restore has found as a check would. Later backups reuse the bad data, and must not claim success.
+    pub(crate) async fn note_damage(&self, source: &Source, error: &JobError) {
+        if error.kind != FailureKind::Damaged {
+            return;
+        }
+        let record = |stored: &mut Source| attempted(&mut stored.check_failure, Some(error), now());
+        if let Err(error) = self.update(source, share_repository, record).await {
+            tracing::warn!(%error, source = source.name, "could not record the damage of a repository");
+        }
+    }
+
     /// An empty `subset` checks only the structure.
     async fn run_check(&self, target: &BackupTarget, source: &Source, subset: String) -> Result<()> {
         let reads_data = !subset.is_empty();

@@ -34,6 +34,8 @@ const LOST: [&str; 4] = [
 /// The first row with a matching phrase applies.
 #[rustfmt::skip]
 const CAUSES: &[(FailureKind, &str, &[&str])] = &[
+    // First, because the line quotes the user's path.
+    (FailureKind::Config, "this version has no such path; check the spelling, or choose another version", &["not found in snapshot"]),
     (FailureKind::Restic, "the snapshot's SELinux labels do not suit this node; install restic 0.18 or later, which can skip them",
         &[" security.selinux: "]),
     (FailureKind::Credentials, "the target denies access; check the credentials and their permissions",
@@ -250,6 +252,14 @@ mod tests {
             );
             assert_eq!(error.kind == FailureKind::Damaged, advice == DAMAGED, "{error}");
         }
+    }
+
+    #[test]
+    fn a_mistyped_path_is_no_damage() {
+        let typo = r#"Fatal: cannot dump file: path "/is damaged" not found in snapshot"#;
+        assert_eq!(failure(1, typo).kind, FailureKind::Config);
+        let lost = "Fatal: cannot dump file: id <data/1> not found in repository";
+        assert_eq!(failure(1, lost).kind, FailureKind::Damaged);
     }
 
     #[test]

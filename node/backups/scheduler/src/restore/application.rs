@@ -67,8 +67,9 @@ pub(super) fn to_stop(
 }
 
 /// Names, before anything changes, the present mounts that a version lacks, and its volumes that are no longer mounted.
-pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Progress) {
-    let mut seen = BTreeSet::new();
+/// Returns the former, each with the name of its set.
+pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Progress) -> Vec<String> {
+    let (mut seen, mut omitted) = (BTreeSet::new(), Vec::new());
     for choice in chosen
         .iter()
         .filter(|choice| order.is_whole() && choice.path.is_empty())
@@ -92,6 +93,7 @@ pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Prog
                 .any(|name| [format!("host path {name}"), format!("volume {name}")].contains(what))
         });
         for missing in absent.chain(skipped) {
+            omitted.push(format!("{missing} ({name})"));
             progress.report(
                 name,
                 format!("WARNING: {missing} is not in this {version}, and is not restored"),
@@ -108,6 +110,7 @@ pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Prog
             );
         }
     }
+    omitted
 }
 
 impl Scheduler {
@@ -353,7 +356,7 @@ impl Scheduler {
             let advice = match order.meaning.sets.is_empty() {
                 true => "it has no containers here: start it with `docker compose up -d`".to_owned(),
                 false => format!(
-                    "containers that do not mount the data kept running: if they cache it, run `docker compose -p {stack} restart`"
+                    "if a container caches the data without mounting it, run `docker compose -p {stack} restart`"
                 ),
             };
             progress.report(name, advice);

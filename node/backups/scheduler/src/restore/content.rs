@@ -6,10 +6,11 @@ use crate::progress::Progress;
 use crate::turns::Work;
 use futures_util::StreamExt;
 use shoal_api_backend::{BoxStream, Bytes, Error, Result};
-use shoal_api_types::backup::{Job, Operation, Replace, Repository, RestoreData};
+use shoal_api_types::backup::{Job, JobError, Operation, Replace, Repository, RestoreData};
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::restoring;
 use shoal_node_core_cluster::keys::Key;
+use std::sync::Arc;
 
 impl Scheduler {
     /// The dump, unless the request names files or there is none. `only_dump` refuses files.
@@ -115,8 +116,23 @@ impl Scheduler {
                 },
             )
             .await;
-        Ok(Box::pin(output.map_err(api_error)?.inspect(move |_| {
+        let source = choice.backup.map(|backup| backup.source);
+        if let (Err(error), Some(source)) = (&output, &source) {
+            self.note_damage(source, error).await;
+        }
+        let reader = source.map(|source| Arc::new((self.clone(), source)));
+        Ok(Box::pin(output.map_err(api_error)?.then(move |piece| {
             let _held_until_the_end = &turn;
+            let reader = reader.clone();
+            async move {
+                let cause = piece.as_ref().err().and_then(|error| error.source.as_deref());
+                if let Some(error) = cause.and_then(|cause| cause.downcast_ref::<JobError>())
+                    && let Some((this, source)) = reader.as_deref()
+                {
+                    this.note_damage(source, error).await;
+                }
+                piece
+            }
         })))
     }
 }

@@ -149,6 +149,9 @@ impl Scheduler {
                     last_error = Some(api_error(error))
                 }
                 Err(error) => {
+                    if let Some(backup) = &choice.backup {
+                        self.note_damage(&backup.source, &error).await;
+                    }
                     let error = explain(order, &step, &node, error);
                     plan.steps.push(step);
                     return Err(error);

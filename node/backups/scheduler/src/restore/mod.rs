@@ -45,6 +45,8 @@ struct Order {
 #[derive(Default)]
 struct Outcome {
     restored: Vec<String>,
+    /// Describes the mounts of those that their versions lack.
+    omitted: Vec<String>,
     /// For [`Order::restored_folders`].
     folders: Vec<(String, String)>,
     kept: Vec<KeptCopy>,
@@ -255,7 +257,7 @@ impl Scheduler {
         if order.is_managed && !failed.is_empty() {
             return progress.conclude("restore", failed).map(|()| outcome);
         }
-        application::warn_of_mismatch(order, &chosen, progress);
+        outcome.omitted = application::warn_of_mismatch(order, &chosen, progress);
         for batch in chosen.chunks(if order.is_managed { usize::MAX } else { 1 }) {
             if let Err(error) = Box::pin(self.restore_together(order, batch, &mut outcome, progress)).await {
                 failed.push((
@@ -321,6 +323,8 @@ impl Scheduler {
             summary = "No data was changed".to_owned();
         } else if order.is_beside() {
             summary += &format!(" as {}. The live data is unchanged", order.request.as_name);
+        } else if !outcome.omitted.is_empty() {
+            summary += &format!(", except what the version lacks: {}", outcome.omitted.join(", "));
         }
         if order.is_managed {
             for version in BTreeSet::from_iter(outcome.kept.iter().map(KeptCopy::version)) {

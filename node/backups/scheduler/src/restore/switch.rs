@@ -270,6 +270,9 @@ impl Scheduler {
             operation: Operation::Versions(fill),
         };
         let result = self.jobs.run_on(&step.node_id, job).await;
+        if let Err(error) = &result {
+            self.note_damage(&source, error).await;
+        }
         if result.is_err() && step.fill.replace == Replace::Discard {
             // A disk that was full may take the mark now.
             let _ = self.mark_discarded(plan, step).await;

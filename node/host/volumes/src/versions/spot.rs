@@ -69,8 +69,15 @@ impl VolumeTable {
         }
         let live: PathBuf = top.join(path).components().collect();
         let parent = live.parent().unwrap_or(&live);
-        if !path.is_empty() && parent.canonicalize().ok().as_deref() != Some(parent) {
-            return refuse("is in a directory that is missing or a symbolic link: restore that directory");
+        let is_unreal = |directory: &&Path| directory.canonicalize().ok().as_deref() != Some(*directory);
+        if let Some(outermost) = parent.ancestors().take_while(is_unreal).last()
+            && !path.is_empty()
+        {
+            let rest = outermost.strip_prefix(&top).unwrap_or(Path::new(""));
+            let directory = shown(name, &rest.to_string_lossy());
+            return refuse(&format!(
+                "is in {directory}, which is missing or a symbolic link: restore that directory"
+            ));
         }
         let has_journal = |suffix: &&str| {
             fs::metadata(format!("{}{suffix}", live.display()))

@@ -180,6 +180,47 @@ fn a_damaged_repository_is_noticed_and_repaired() {
     shoal(&host, &format!("backup restore --snapshot {} db", old[1]), 0, &[]);
     ok(&host, "start db");
     assert_eq!(ok(&host, "exec db md5sum /data/file"), sum);
+
+    ok(
+        &host,
+        &format!(
+            "run -d --name web --stop-signal KILL -v up:/d -v /anonymous {ON_REQUEST} {IMAGE} sleep 1000"
+        ),
+    );
+    sh(
+        &host,
+        "exec web",
+        "head -c 900000 /dev/urandom >/d/file; mkdir -p /d/u/x; touch /d/u/x/a",
+    );
+    shoal(&host, "backup run web", 0, &[]);
+    shoal(
+        &host,
+        "data restore web /d/typo -o file",
+        1,
+        &["has no such path"],
+    );
+    shoal(&host, "backup run web", 0, &[]);
+    ok(&host, "exec web rm -r /d/u");
+    shoal(&host, "data restore web /d/u/x/a", 1, &["is in up/u, which"]);
+    shoal(
+        &host,
+        "data restore web",
+        0,
+        &["Restored web, except", "/anonymous (web)"],
+    );
+    // The check that follows a backup reads no data, so only a restore finds this.
+    for restore in ["data restore web", "data restore up -o up.tar"] {
+        script(
+            world.dir(),
+            "rm -rf intact; cp -a store intact; dd if=/dev/zero of=$(ls -S store/containers/web/data/*/* | head -1) seek=900 count=1 conv=notrunc",
+        );
+        shoal(&host, restore, 1, &[]);
+        await_problem(&host, "web=backup-damaged", true);
+        shoal(&host, "backup run web", 1, &["shoal backup repair store/web"]);
+        script(world.dir(), "cp -a intact/containers store/");
+        shoal(&host, "backup check web", 0, &[]);
+        await_problem(&host, "web=backup-damaged", false);
+    }
 }
 
 #[test]

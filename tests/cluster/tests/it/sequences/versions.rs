@@ -112,6 +112,10 @@ impl Operator<'_> {
         for (bytes, path) in &packs {
             fs::write(path, bytes).unwrap();
         }
+        // Backups fail until a check has seen that the damage is gone.
+        let check = format!("backup check {}", self.project.service(Role::Db));
+        let is_intact = self.run(Tool::Shoal, &check)?;
+        self.require(is_intact, "an intact repository fails its check")?;
         self.settle(true)?;
         let is_undisturbed = self.logs[DB].acked.last() == writer.as_ref() && self.is_db_running()?;
         self.require(is_undisturbed, "a damaged snapshot stops the database")
