@@ -2,10 +2,11 @@
 
 use crate::last_round::LastRound;
 use crate::node::Node;
-use crate::worker::{RETRY_MAX, Worker};
+use crate::worker::{RETRY_MAX, Worker, send_report};
 use crate::{holder, owner, renewer, switch};
 use shoal_api_backend::Bytes;
 use shoal_node_agent::StandbyLink;
+use shoal_node_core_cluster::standby::rules;
 use shoal_node_os::file;
 use shoal_raft_objects::{Duty, StandbyId, StandbyOrder, codec};
 use std::collections::HashMap;
@@ -95,7 +96,9 @@ impl Supervisor {
     }
 
     async fn accept(&mut self, bytes: Bytes) -> io::Result<()> {
-        let orders = codec::decode(&bytes).map_err(io::Error::other)?;
+        let mut orders = codec::decode(&bytes).map_err(io::Error::other)?;
+        self.keep_later_epochs(&mut orders).await?;
+        let bytes: Bytes = codec::encode(&orders).map_err(io::Error::other)?.into();
         if bytes != self.saved {
             // A failed write may leave either content.
             self.saved.clear();
@@ -108,6 +111,33 @@ impl Supervisor {
             let (key, node) = ((id.clone(), Subject::Copy), self.node.clone());
             if !self.workers.contains_key(&key) {
                 self.enqueue(key, async move { switch::set_aside(&node, id).await });
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports the saved orders that the managers may have forgotten, and keeps them in the place of earlier ones.
+    async fn keep_later_epochs(&self, orders: &mut Vec<StandbyOrder>) -> io::Result<()> {
+        let mut saved = self.node.orders.lock().stored.clone();
+        saved.retain(|own| rules::may_be_forgotten(own, orders));
+        for own in saved {
+            let mut session = self.link.session.clone();
+            let channel = session
+                .wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|channel| channel.clone());
+            let channel = channel.ok_or(io::ErrorKind::NotConnected)?;
+            send_report(channel, own.report())
+                .await
+                .map_err(io::Error::other)?;
+            if orders.iter().any(|order| order.id == own.id) {
+                tracing::warn!(
+                    replica = own.name,
+                    "the managers have forgotten that this node has the replica's newest data"
+                );
+                orders.retain(|order| order.id != own.id);
+                orders.push(own);
             }
         }
         Ok(())

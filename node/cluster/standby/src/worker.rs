@@ -186,7 +186,7 @@ impl Worker {
     }
 }
 
-async fn send_report(channel: Channel, report: StandbyReport) -> Result<(), Status> {
+pub async fn send_report(channel: Channel, report: StandbyReport) -> Result<(), Status> {
     let reports = codec::encode(&vec![report]).map_err(|error| Status::internal(error.to_string()))?;
     let mut manager = DispatcherClient::new(channel);
     let call = manager.report_standbys(StandbyReports {

@@ -10,6 +10,7 @@
 //! [`orders()`] and stores its [`report()`]. Nodes follow the [`rules`], also while they reach no manager.
 
 mod choice;
+mod forgotten;
 mod labels;
 pub mod layout;
 mod leader;

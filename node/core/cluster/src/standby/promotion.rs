@@ -1,6 +1,6 @@
 //! The changes that a promotion makes: the fence, the switch, and the way back.
 
-use super::{discard, is_lost, is_moved_by, members, node_name, refusal, set_owner, tasks, update};
+use super::{discard, is_lost, is_moved_by, members, moves_of, node_name, refusal, set_owner, tasks, update};
 use crate::data::has_data;
 use crate::draft::Draft;
 use crate::moves;
@@ -10,7 +10,8 @@ use shoal_api_types::Timestamp;
 use shoal_api_types::swarm::PastPromotion;
 use shoal_raft_objects::standby::{Fence, FenceCause, Phase, Retirement};
 use shoal_raft_objects::{
-    CopyState, IdSource, MovePhase, Node, NodeId, Now, Standby, StopReason, TaskState, Time, Write,
+    CopyState, IdSource, MovePhase, Node, NodeId, Now, ReplicaMove, Standby, StopReason, TaskState, Time,
+    Write,
 };
 use shoal_raft_store::State;
 use std::time::Duration;
@@ -52,19 +53,10 @@ pub(super) fn switch(state: &State, mut record: Standby, cause: FenceCause, now:
         .volumes
         .iter()
         .all(|name| has_data(state, name, &record.owner));
-    let mut all = moves::all(state).to_vec();
-    for moving in all.iter_mut().filter(|moving| is_moved_by(&record, moving)) {
-        use MovePhase::*;
-        // These phases lock the source.
-        reversible &= !matches!(moving.phase, Syncing | Resuming);
-        moving.phase = match moving.phase {
-            Cleaning | Discarding => continue,
-            Starting => Failed,
-            _ => Discarding,
-        };
-        (moving.since, moving.outcome, moving.epoch) = (now.clock, None, moving.epoch + 1);
-        moving.error = "the standby copy was promoted".into();
-    }
+    // These phases lock the source.
+    reversible &= !moves_of(state, &record)
+        .any(|moving| matches!(moving.phase, MovePhase::Syncing | MovePhase::Resuming));
+    let all = end_moves(state, &record, now);
     record.last_promotion = Some(PastPromotion {
         at: timestamp(now.wall),
         from: node_name(state, &record.owner).to_owned(),
@@ -76,6 +68,22 @@ pub(super) fn switch(state: &State, mut record: Standby, cause: FenceCause, now:
     writes.extend(moves::store(state, all));
     writes.push(update(record));
     Some(writes)
+}
+
+/// All moves, once those of the record's volumes have been interrupted.
+pub(super) fn end_moves(state: &State, record: &Standby, now: Now) -> Vec<ReplicaMove> {
+    let mut all = moves::all(state).to_vec();
+    for moving in all.iter_mut().filter(|moving| is_moved_by(record, moving)) {
+        use MovePhase::*;
+        moving.phase = match moving.phase {
+            Cleaning | Discarding => continue,
+            Starting => Failed,
+            _ => Discarding,
+        };
+        (moving.since, moving.outcome, moving.epoch) = (now.clock, None, moving.epoch + 1);
+        moving.error = "the standby copy was promoted".into();
+    }
+    all
 }
 
 /// Returns the volumes to their previous owner if the new one cannot activate them. No task has used the copy, so nothing is lost.
@@ -98,7 +106,7 @@ pub(super) fn undo(state: &State, record: &Standby, reversible: bool) -> Option<
     Some(writes)
 }
 
-fn hand_over(state: &State, record: &mut Standby, node: NodeId) -> Vec<Write> {
+pub(super) fn hand_over(state: &State, record: &mut Standby, node: NodeId) -> Vec<Write> {
     let mut writes = Vec::new();
     for name in &record.volumes {
         match node == record.owner {

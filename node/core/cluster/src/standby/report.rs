@@ -1,6 +1,6 @@
 //! Stores the nodes' reports in the records.
 
-use super::{discard, node_name, orders, replace_in_place, replaced, rules, status, update};
+use super::{discard, forgotten, node_name, orders, replace_in_place, replaced, rules, status, update};
 use crate::lease;
 use crate::volumes::records;
 use shoal_api_types::swarm::{KeptVolume, StandbyProblem};
@@ -12,11 +12,15 @@ use shoal_raft_store::State;
 const TEXT_MAX: usize = 1_000;
 const LIST_MAX: usize = 32;
 
-/// Returns no writes if the report has no news, or concerns an order that `node` does not have in `state`.
+/// Returns no writes if the report has no news, or concerns an order that `node` does not have in `state`. Only an owner's
+/// order of a later epoch counts without one.
 pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) -> Vec<Write> {
     let Some(stored) = state.standby(&report.id) else {
         return Vec::new();
     };
+    if forgotten::is_claim(stored, report) {
+        return forgotten::settle(state, stored, node, report, now);
+    }
     let mut orders = orders::of_record(state, stored, node).into_iter();
     let key = (report.epoch, report.generation, report.duty);
     let Some(order) = orders.find(|order| (order.epoch, order.generation, order.duty) == key) else {

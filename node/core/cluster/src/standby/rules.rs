@@ -28,6 +28,15 @@ impl Peer {
     }
 }
 
+/// Whether `saved` makes this node an owner, and `received` does not show that the managers still know its epoch. It may then be
+/// the only evidence of a promotion, so the node reports it first, and follows no order of an earlier epoch.
+pub fn may_be_forgotten(saved: &StandbyOrder, received: &[StandbyOrder]) -> bool {
+    saved.duty == Duty::Send
+        && !received
+            .iter()
+            .any(|order| order.id == saved.id && order.epoch >= saved.epoch)
+}
+
 /// Whether the standby may begin a round, and later commit it.
 pub fn accepts_round(order: &StandbyOrder, owner: &Peer) -> bool {
     matches!(order.duty, Duty::Receive { .. }) && owner.is_named_by(order)
