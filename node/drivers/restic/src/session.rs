@@ -117,16 +117,29 @@ impl Session {
     }
 
     /// Restores the contents of a snapshot's directory, but not its own owner and mode. With a `path` in that directory,
-    /// restores only that, as an entry of `target`.
-    pub async fn restore(&self, snapshot: &str, directory: &str, path: &str, target: &Path) -> Result<()> {
+    /// restores only that, as an entry of `target`. `skipped` is relative to what is restored.
+    pub async fn restore(
+        &self,
+        snapshot: &str,
+        directory: &str,
+        path: &str,
+        skipped: &[String],
+        target: &Path,
+    ) -> Result<()> {
         let mut command = self.reading(&["restore", "--sparse"]);
         let (parent, entry) = path.rsplit_once('/').unwrap_or(("", path));
+        let literal = |path: &str| {
+            let escape = |c| r"\*?[".contains(c).then_some('\\').into_iter().chain([c]);
+            String::from_iter(path.chars().flat_map(escape))
+        };
         if !entry.is_empty() {
-            let literal = entry
-                .chars()
-                .flat_map(|c| r"\*?[".contains(c).then_some('\\').into_iter().chain([c]));
-            command.arg(format!("--include=/{}", String::from_iter(literal)));
+            command.arg(format!("--include=/{}", literal(entry)));
         }
+        // restic accepts only one of the two options.
+        command.args(skipped.iter().map(|path| match entry {
+            "" => format!("--exclude=/{}", literal(path)),
+            _ => format!("--include=!/{}/{}", literal(entry), literal(path)),
+        }));
         // Each host assigns its own labels. SELinux refuses to remove one, or to set one that its policy lacks.
         if is_at_least(&self.version, EXCLUDES_XATTRS) {
             command.arg("--exclude-xattr=security.selinux");

@@ -154,11 +154,17 @@ impl Jobs {
         })
         .await?;
         for copy in copies {
-            let Some((directory, root)) = sources.remove(&copy.name) else {
+            let (name, path) = match &copy.part_of {
+                Some((name, point)) => (name, Path::new(&fill.path).join(point).display().to_string()),
+                None => (&copy.name, fill.path.clone()),
+            };
+            let Some((directory, root)) = sources.get_mut(name) else {
                 continue;
             };
+            let root = root.take_if(|_| copy.part_of.is_none());
+            let skipped = Vec::from_iter(copy.inner.iter().map(|point| point.display().to_string()));
             let restored = tokio::select! {
-                restored = session.restore(id, &directory, &fill.path, &copy.directory) => restored,
+                restored = session.restore(id, directory, &path, &skipped, &copy.directory) => restored,
                 // The only data may have used the reserve before.
                 () = disk_full(&copy), if fill.replace != Replace::Discard => return Err(no_room(&copy)),
             };
@@ -167,7 +173,7 @@ impl Jobs {
                 let is_full = error.message.contains("no space left") || copy.spare_bytes() == Ok(0);
                 return Err(if is_full { no_room(&copy) } else { error });
             }
-            if !fill.path.is_empty() {
+            if !fill.path.is_empty() && copy.part_of.is_none() {
                 let head = head_of(&copy.directory.join(base_name(&fill.path))).await;
                 check_no_journal(
                     session,

@@ -205,7 +205,7 @@ impl Scheduler {
                     progress.report(
                         &copy.name,
                         "WARNING: the kept version could not leave this mount point, as for lack of space in the data root, so \
-                         containers see an empty directory .shoal-kept: if that disturbs one, save the version with -o and delete it",
+                         containers see a directory .shoal-kept: if that disturbs one, save the version with -o and delete it",
                     );
                 }
                 outcome.kept.extend((!is_outdated).then_some(copy));

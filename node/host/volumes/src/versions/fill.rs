@@ -7,7 +7,7 @@ use crate::error::{Error, Result, io};
 use crate::space::{check_working, spare_at};
 use crate::table::{VolumeTable, error};
 use shoal_api_backend::Class;
-use shoal_api_types::backup::Replace;
+use shoal_api_types::backup::{KeptCopy, Replace};
 use shoal_node_drivers_volumes::Volumes as Driver;
 use shoal_node_os::file;
 use std::collections::BTreeMap;
@@ -32,6 +32,8 @@ pub struct Wanted {
     pub kept: Option<i64>,
     /// The relative paths that the version omits on purpose. They stay in the live data.
     pub excluded: Vec<PathBuf>,
+    /// For [`Restoring::add_copy`]: the relative paths whose files are in other directories, from the top down.
+    pub parts: Vec<(PathBuf, PathBuf)>,
 }
 
 /// A copy that is not filled yet.
@@ -39,6 +41,10 @@ pub struct Wanted {
 pub struct NewCopy {
     pub name: String,
     pub directory: PathBuf,
+    /// It is for a disk inside the wanted data of this name, and gets this path of that as its entry.
+    pub part_of: Option<(String, PathBuf)>,
+    /// The relative paths that it must not get, because they are on other disks.
+    pub inner: Vec<PathBuf>,
     /// It may only be filled after [`Restoring::lock`], once its users have stopped.
     pub is_deferred: bool,
 }
@@ -93,7 +99,10 @@ impl Restoring {
                     .items
                     .extract_if(.., |item| contains(&wanted.name, &item.name)),
             );
-            journal.items.push(self.item(wanted)?);
+            let item = self.item(wanted)?;
+            let inner = self.inner_items(&item)?;
+            journal.items.push(item);
+            journal.items.extend(inner);
         }
         journal.stops = stops;
         self.supersede(&mut journal)?;
@@ -102,9 +111,11 @@ impl Restoring {
         let open = journal
             .items
             .into_iter()
-            .filter(|item| !item.is_filled && names.contains(&item.name));
+            .filter(|item| !item.is_filled && names.contains(item.whole()));
         Ok(open
             .map(|item| NewCopy {
+                inner: item.inner().to_vec(),
+                part_of: item.part_of,
                 name: item.name,
                 directory: item.work,
                 is_deferred: item.is_deferred,
@@ -112,10 +123,23 @@ impl Restoring {
             .collect())
     }
 
-    fn item(&self, wanted: Wanted) -> Result<Item> {
+    fn item(&self, mut wanted: Wanted) -> Result<Item> {
+        let Some(until) = wanted.kept else {
+            return self.item_from(wanted, None);
+        };
+        let copy = self.table.kept_copy(&wanted.name, until)?;
+        wanted.excluded = self.table.excluded_from(&copy)?;
+        let files = self.table.files_of(&copy);
+        self.item_from(wanted, Some((copy, files)))
+    }
+
+    /// `returning` is a kept copy, and its files that become live.
+    pub(super) fn item_from(&self, wanted: Wanted, returning: Option<(KeptCopy, PathBuf)>) -> Result<Item> {
         let (table, name) = (&self.table, &wanted.name);
         let (spot, base) = (
-            table.spot(name, &wanted.path)?,
+            table
+                .spot(name, &wanted.path)?
+                .map(|spot| spot.sparing(&wanted.excluded)),
             format!("{}-{}", self.id, hash(name)),
         );
         let work = match &spot {
@@ -126,17 +150,14 @@ impl Restoring {
             }
         };
         check_working(above(&work))?;
-        let returning = wanted
-            .kept
-            .map(|until| table.kept_copy(name, until))
-            .transpose()?;
+        let (returning, files) = returning.unzip();
         let (labels, options) = match table.get(name) {
             Ok(old) => (old.labels, old.options),
             Err(_) => (wanted.labels, wanted.options),
         };
         let item = Item {
-            new: match (&returning, &wanted.entry) {
-                (Some(copy), _) => table.files_of(copy),
+            new: match (files, &wanted.entry) {
+                (Some(files), _) => files,
                 (None, Some(entry)) => work.join(entry),
                 (None, None) => work.clone(),
             },
@@ -149,10 +170,8 @@ impl Restoring {
             until: 0,
             bytes: 0,
             is_cleared: false,
-            excluded: match &returning {
-                Some(copy) => table.excluded_from(copy)?,
-                None => wanted.excluded,
-            },
+            part_of: None,
+            excluded: wanted.excluded,
             name: wanted.name,
             path: wanted.path,
             replace: wanted.replace,
@@ -237,10 +256,13 @@ impl Restoring {
         let mut journal = self.journal()?;
         for item in journal.items.iter_mut().filter(|item| item.name == copy.name) {
             if !spot::exists(&item.new).map_err(io("examine", item.new.display()))? {
-                return Err(Error::not_found(format!(
-                    "this version has no {}",
-                    shown(&item.name, &item.path)
-                )));
+                if item.part_of.is_none() {
+                    return Err(Error::not_found(format!(
+                        "this version has no {}",
+                        shown(&item.name, &item.path)
+                    )));
+                }
+                self.table.make_empty(item, &item.new)?;
             }
             file::sync_file_system(&item.work).map_err(io("sync", item.work.display()))?;
             item.is_filled = true;
@@ -254,22 +276,7 @@ impl Restoring {
     /// Makes a prepared copy an empty directory, with the owner and the mode of the live one.
     pub fn fill_empty(&self, copy: &NewCopy) -> Result<()> {
         for item in self.journal()?.items.iter().filter(|item| item.name == copy.name) {
-            let live = match &item.spot {
-                Some(spot) => spot.live.clone(),
-                None => self.table.path(&item.name),
-            };
-            let imitate = || -> std::io::Result<()> {
-                let old = live.symlink_metadata()?;
-                if !old.is_dir() {
-                    return Err(std::io::ErrorKind::NotADirectory.into());
-                }
-                if item.new != item.work {
-                    spot::make_private(&item.new)?;
-                }
-                std::os::unix::fs::chown(&item.new, Some(old.uid()), Some(old.gid()))?;
-                std::fs::set_permissions(&item.new, old.permissions())
-            };
-            imitate().map_err(io("empty", shown(&item.name, &item.path)))?;
+            self.table.make_empty(item, &item.new)?;
         }
         self.filled(copy)
     }
@@ -291,10 +298,20 @@ impl Restoring {
         if source.is_symlink() || !source.is_dir() {
             return Err(Error::invalid("this version is a single file: fetch it with -o"));
         }
+        self.table.check_one_disk(&wanted.name)?;
+        let parts = wanted.parts.clone();
         let copies = self.add(vec![wanted], stops)?;
         self.prepare(&copies)?;
         for copy in &copies {
             super::relocate::copy_directory(source, &copy.directory)?;
+            for (point, files) in &parts {
+                let mut place = copy.directory.clone();
+                for name in point {
+                    place.push(name);
+                    spot::make_private(&place).map_err(io("create", place.display()))?;
+                }
+                super::relocate::copy_directory(files, &place)?;
+            }
             self.filled(copy)?;
         }
         Ok(())
@@ -309,14 +326,32 @@ impl VolumeTable {
             .get(&copy.location)
             .map(|volume| (volume.labels, volume.options))
             .unwrap_or_default();
+        let parts = self.parts_of(&copy)?.into_iter();
         Ok((
             self.files_of(&copy),
             Wanted {
+                parts: parts.map(|(point, part)| (point, self.files_of(&part))).collect(),
                 labels,
                 options,
                 ..Wanted::default()
             },
         ))
+    }
+
+    /// Gives `new`, which is the item's directory or an entry to create in it, the owner and the mode of the live one.
+    pub(super) fn make_empty(&self, item: &Item, new: &Path) -> Result<()> {
+        let imitate = || -> std::io::Result<()> {
+            let old = self.live_files(item).symlink_metadata()?;
+            if !old.is_dir() {
+                return Err(std::io::ErrorKind::NotADirectory.into());
+            }
+            if new != item.work {
+                spot::make_private(new)?;
+            }
+            std::os::unix::fs::chown(new, Some(old.uid()), Some(old.gid()))?;
+            std::fs::set_permissions(new, old.permissions())
+        };
+        imitate().map_err(io("empty", shown(&item.name, &item.path)))
     }
 
     pub(super) fn is_occupied(&self, item: &Item) -> Result<bool> {
@@ -334,6 +369,9 @@ impl VolumeTable {
     fn check_replaceable(&self, item: &Item) -> Result<()> {
         self.check_complete(&item.name)?;
         let new = item.is_filled.then_some(item.new.as_path());
+        if let Some((spot, new)) = item.spot.as_ref().zip(new) {
+            spot.check_shape(new)?;
+        }
         let loses_nothing = || {
             item.spot
                 .as_ref()
@@ -352,7 +390,8 @@ impl VolumeTable {
     pub(super) fn check_untouched(&self, item: &Item) -> Result<()> {
         self.check_unused(&item.name)?;
         self.check_replaceable(item)?;
-        if self.spot(&item.name, &item.path)? != item.spot {
+        let now = self.spot(&item.name, &item.path)?;
+        if now.map(|spot| spot.sparing(&item.excluded)) != item.spot {
             return Err(Error::conflict(format!(
                 "{} was moved or mounted during the restore",
                 item.name

@@ -70,6 +70,19 @@ pub(super) struct Item {
     pub bytes: u64,
     /// The old files have left the spot.
     pub is_cleared: bool,
+    /// It is a disk inside the item of this name, at this relative path.
+    pub part_of: Option<(String, PathBuf)>,
+}
+
+impl Item {
+    /// The name that the restore was asked for.
+    pub fn whole(&self) -> &String {
+        self.part_of.as_ref().map_or(&self.name, |(name, _)| name)
+    }
+
+    pub fn inner(&self) -> &[PathBuf] {
+        self.spot.as_ref().map_or(&[], |spot| &spot.inner)
+    }
 }
 
 impl Journal {

@@ -1,5 +1,6 @@
 //! Sets data aside for a restore, promotion, reset or move, and lists, reads and removes what was kept.
 
+use super::inner::{holder, place_in};
 use super::spot::{self, Spot};
 use super::{hash, seconds};
 use crate::data::{Tar, archive_error, open};
@@ -56,6 +57,12 @@ impl VolumeTable {
 
     /// Oldest first.
     pub fn kept(&self) -> Result<Vec<KeptCopy>> {
+        let all = self.kept_with_parts()?;
+        let is_whole = |copy: &&KeptCopy| all.iter().all(|other| place_in(other, copy).is_none());
+        Ok(all.iter().filter(is_whole).cloned().collect())
+    }
+
+    fn kept_with_parts(&self) -> Result<Vec<KeptCopy>> {
         let mut all: Vec<KeptCopy> = records(&self.notes_directory())?;
         all.retain(|copy| spot::exists(&self.files_of(copy)).unwrap_or(true));
         for location in self.retired() {
@@ -85,7 +92,7 @@ impl VolumeTable {
 
     pub(super) fn kept_copy(&self, name: &str, until: i64) -> Result<KeptCopy> {
         let found = self
-            .kept()?
+            .kept_with_parts()?
             .into_iter()
             .find(|copy| copy.name == name && copy.until == until);
         found.ok_or_else(|| Error::not_found(format!("{name} has no such kept version: see `shoal data ls`")))
@@ -102,7 +109,9 @@ impl VolumeTable {
         let mut present = Vec::new();
         for name in names {
             // A volume must be locked, wherever its files are.
-            let spot = name.starts_with('/').then(|| self.spot(name, ""));
+            let spot = name
+                .starts_with('/')
+                .then(|| self.check_one_disk(name).and_then(|()| self.spot(name, "")));
             match spot.transpose()?.flatten() {
                 Some(spot) if spot.has_files().map_err(io("examine", name))? => {
                     present.push((name, Some(spot)))
@@ -182,9 +191,14 @@ impl VolumeTable {
             let mut turn = Some(self.changing.blocking_lock());
             self.check_removable(copy)?;
             self.check_not_pending(&copy.location)?;
+            // A part whose disk is absent keeps its note, and is listed by itself when the disk is back.
+            let mut parts = self.kept_with_parts()?;
+            parts.retain(|part| place_in(copy, part).is_some());
+            parts.iter().try_for_each(|part| self.check_removable(part))?;
             // A folder's deletion takes long, and must not delay containers.
             turn.take_if(|_| copy.location.starts_with('/'));
             self.delete_kept(copy)?;
+            parts.iter().try_for_each(|part| self.delete_kept(part))?;
             tracing::info!(
                 volume = copy.name,
                 kept_as = copy.location,
@@ -240,6 +254,10 @@ impl VolumeTable {
             copy.expires
                 .is_some_and(|time| time.seconds <= seconds() || is_short(copy))
                 && self.check_removable(copy).is_ok()
+                && notes.iter().all(|part| {
+                    place_in(copy, part).is_none()
+                        || (part.expires.is_some() && self.check_removable(part).is_ok())
+                })
         })
         .map(drop)
     }
@@ -274,9 +292,22 @@ impl VolumeTable {
         let (table, name, path) = (self.clone(), name.to_owned(), path.to_owned());
         let (top, path) = blocking(move || {
             let copy = table.kept_copy(&name, until)?;
-            let files = table.files_of(&copy);
             let rest = Path::new(&path).strip_prefix(&copy.path);
             let rest = rest.map_err(|_| Error::not_found(format!("this version has only {}", copy.path)))?;
+            let parts = table.parts_of(&copy)?;
+            if let Some((_, part)) = parts.first().filter(|_| rest == Path::new("")) {
+                return Err(Error::invalid(format!(
+                    "this version has a part from the disk of {}: name a file, or copy all of it with --as",
+                    part.name
+                )));
+            }
+            let (holder, rest) = holder(&copy, &parts, rest);
+            if holder.name != copy.name && rest == Path::new("") {
+                return Err(Error::invalid(format!(
+                    "could not read {path}: it is not a regular file"
+                )));
+            }
+            let files = table.files_of(holder);
             match files.parent().zip(files.file_name()) {
                 Some((parent, base)) if files.is_symlink() || !files.is_dir() => {
                     Ok((open(parent)?, base.display().to_string()))

@@ -8,12 +8,14 @@
 //! volumes/.restores/ID-HASH/       a volume's new copy
 //! EXEC-ROOT/restores/ID.json       the journal, until a restore has discarded the live data of a full disk
 //! PARENT/.shoal-kept/              a folder's kept and new copies, on its own file system
+//! MOUNT-POINT/.shoal-kept/         the same for a folder that is a mount point, and for a disk inside a folder
 //! ```
 //! Everything blocks, apart from reading a kept copy.
 
 mod carry;
 mod discard;
 mod fill;
+mod inner;
 mod journal;
 mod kept;
 mod own_disk;

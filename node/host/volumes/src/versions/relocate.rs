@@ -7,6 +7,7 @@ use crate::data::{archive_error, open};
 use crate::error::{Error, Result, io};
 use crate::space::{check_spare_at, within_spare_at};
 use crate::table::{VolumeTable, error};
+use shoal_api_types::backup::KeptCopy;
 use shoal_node_drivers_archive as archive;
 use shoal_node_os::file;
 use std::collections::BTreeMap;
@@ -23,6 +24,12 @@ impl Restoring {
     /// Copies the kept versions that are to become live to their folders' disks. The data's users have stopped.
     pub(super) fn fetch_returning(&self) -> Result<()> {
         let mut journal = self.journal()?;
+        // The files for an inner disk may be below another copy's top, where a container can have put a link.
+        for item in journal.items.iter().filter(|item| item.returning.is_some()) {
+            item.spot
+                .iter()
+                .try_for_each(|spot| spot.check_shape(&item.new))?;
+        }
         for index in 0..journal.items.len() {
             let item = journal.items[index].clone();
             let Some(spot) = item.spot.as_ref().filter(|_| is_away(&item)) else {
@@ -33,7 +40,18 @@ impl Restoring {
                 .and_then(|()| spot.make_shelf())
                 .and_then(|()| spot::make_private(&item.work))
                 .map_err(io("create", item.work.display()))?;
-            journal.items[index].new = copy(&item.new, &item.work)?;
+            let is_absent = !spot::exists(&item.new).map_err(io("examine", item.new.display()))?;
+            let is_other = |kept: &KeptCopy| kept.name != item.name;
+            // The disk was empty, or the version is older than its mount point.
+            let is_empty =
+                is_absent && item.part_of.is_some() && item.returning.as_ref().is_some_and(is_other);
+            journal.items[index].new = match is_empty {
+                true => self
+                    .table
+                    .make_empty(&item, &item.work)
+                    .map(|()| item.work.clone())?,
+                false => copy(&item.new, &item.work)?,
+            };
             self.save(&mut journal)?;
         }
         Ok(())

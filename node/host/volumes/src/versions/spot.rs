@@ -1,6 +1,7 @@
 //! The place of data that is no whole volume, and the renames that empty and fill it.
 
 use crate::error::{Error, Result, io};
+use crate::origin::inner_mounts;
 use crate::table::VolumeTable;
 use crate::version::BACKUPS_ATTRIBUTE;
 use serde::{Deserialize, Serialize};
@@ -8,6 +9,7 @@ use shoal_api_types::backup::KEPT_DIRECTORY;
 use shoal_node_core_host::binds;
 use shoal_node_core_host::data::is_system_path;
 use shoal_node_os::{file, xattrs};
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, fchown};
@@ -28,8 +30,11 @@ pub(super) struct Spot {
     pub live: PathBuf,
     /// The directory for its other versions.
     pub shelf: PathBuf,
-    /// The folder is a mount point, so containers can reach the shelf.
+    /// The shelf is at the top of a mount in the folder, so containers can reach it.
     pub is_exposed: bool,
+    /// The relative paths that stay in place: the mount points below it, or the excluded directories around those.
+    #[serde(default)]
+    pub inner: Vec<PathBuf>,
 }
 
 impl VolumeTable {
@@ -92,23 +97,33 @@ impl VolumeTable {
         }
         let mount_of =
             |path: &Path| binds::mounted_at(&mounts, &path.to_string_lossy()).map(|mount| mount.point);
-        let is_exposed = is_outside && mount_of(&top).as_deref() == Some(&*text);
-        let below = format!("{}/", live.to_string_lossy().replace(' ', "\\040"));
-        let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
-        if points.any(|point| point.starts_with(&below))
-            || mount_of(&live) != mount_of(&top)
-            || (is_exposed && !top.is_dir())
-        {
-            return refuse(
-                "has another file system mounted in it: restore the paths outside that one by one, or use --as",
-            );
+        let disk = PathBuf::from(mount_of(&live).unwrap_or_default());
+        let is_exposed = is_outside && disk.starts_with(&top);
+        let is_below = |point: &String| Path::new(point).starts_with(&live) && Path::new(point) != live;
+        let points = binds::mounts(&mounts).map(|mount| mount.point);
+        let below: BTreeSet<_> = points.filter(is_below).collect();
+        let is_on_inner = mount_of(&live) != mount_of(&top);
+        let disks = inner_mounts(&mounts, &text);
+        let is_disk = |point: &String| is_folder && disks.contains(point) && Path::new(point).is_dir();
+        let own = mount_of(&live).filter(|_| is_on_inner);
+        if let Some(point) = below.iter().chain(&own).find(|point| !is_disk(point)) {
+            return refuse(&format!(
+                "has a mount at {point} that is no disk in a host folder: restore the paths outside that one by one, or use --as"
+            ));
+        }
+        if is_exposed && !disk.is_dir() {
+            return refuse("is a mounted file: use --as");
         }
         let shelf = match (is_outside, is_exposed) {
             (false, _) => self.notes_directory(),
-            (true, true) => top.join(KEPT_DIRECTORY),
+            (true, true) => disk.join(KEPT_DIRECTORY),
             (true, false) => top.with_file_name(KEPT_DIRECTORY),
         };
+        let inner = below
+            .iter()
+            .filter_map(|point| Path::new(point).strip_prefix(&live).ok());
         Ok(Some(Spot {
+            inner: inner.map(Path::to_owned).collect(),
             live,
             shelf,
             is_exposed,
@@ -117,15 +132,57 @@ impl VolumeTable {
 }
 
 impl Spot {
-    /// It cannot be renamed, so its entries move.
-    fn is_mount_point(&self) -> bool {
-        self.shelf.parent() == Some(self.live.as_path())
+    /// It is a mount point or has one, so it cannot be renamed, and its entries move.
+    fn is_fixed(&self) -> bool {
+        self.shelf.parent() == Some(self.live.as_path()) || !self.inner.is_empty()
     }
 
+    /// An excluded directory with a mount point in it cannot leave and come back, so all of it stays.
+    pub fn sparing(mut self, excluded: &[PathBuf]) -> Self {
+        for point in &mut self.inner {
+            if let Some(path) = excluded.iter().filter(|path| point.starts_with(path)).min() {
+                point.clone_from(path);
+            }
+        }
+        self
+    }
+
+    /// Fails if the disk of an exposed shelf is absent, as after a reboot: a write would land where its mount covers it.
+    pub fn check_mounted(&self) -> Result<()> {
+        let Some(disk) = self.shelf.parent().filter(|_| self.is_exposed) else {
+            return Ok(());
+        };
+        let mounts = file::read_text("/proc/self/mountinfo").map_err(io("read", "the mount table"))?;
+        match binds::mounts(&mounts).any(|mount| Path::new(&mount.point) == disk) {
+            true => Ok(()),
+            false => Err(Error::conflict(format!(
+                "the new copy of {} is missing: mount the disk of {}",
+                self.live.display(),
+                disk.display()
+            ))),
+        }
+    }
+
+    /// Fails if `new` has a file or a link in the place of a directory that cannot move.
+    pub fn check_shape(&self, new: &Path) -> Result<()> {
+        let top = self.is_fixed().then_some(Path::new(""));
+        for path in self.inner.iter().flat_map(|point| point.ancestors()).chain(top) {
+            let [own, live] = [new, &self.live].map(|top| PathBuf::from_iter(top.join(path).components()));
+            if own.symlink_metadata().is_ok_and(|found| !found.is_dir()) {
+                return Err(Error::conflict(format!(
+                    "{} is no directory in this version, but has a disk mounted now: use --as",
+                    live.display()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Apart from those on inner disks.
     pub fn has_files(&self) -> io::Result<bool> {
         match self.live.symlink_metadata() {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-            Ok(_) if self.is_mount_point() => Ok(!entries(&self.live)?.is_empty()),
+            Ok(_) if self.is_fixed() => has_entries(&self.live, &self.inner),
             Ok(found) if found.is_dir() => Ok(fs::read_dir(&self.live)?.next().is_some()),
             found => found.map(|_| true),
         }
@@ -171,15 +228,16 @@ impl Spot {
     /// May be repeated until something is installed.
     pub fn move_to(&self, kept: &Path) -> io::Result<()> {
         self.make_shelf()?;
-        if !self.is_mount_point() {
+        if !self.is_fixed() {
             return file::rename(&self.live, kept);
         }
         make_private(kept)?;
-        move_entries(&self.live, kept)
+        move_entries(&self.live, kept, &self.inner)
     }
 
+    /// Not for a spot with inner disks.
     pub fn delete(&self) -> io::Result<()> {
-        match self.is_mount_point() {
+        match self.is_fixed() {
             true => entries(&self.live)?.iter().try_for_each(|entry| delete(entry)),
             false => delete(&self.live),
         }
@@ -187,9 +245,9 @@ impl Spot {
 
     /// May be repeated while `new` exists.
     pub fn install(&self, new: &Path) -> io::Result<()> {
-        if self.is_mount_point() {
+        if self.is_fixed() {
             make_private(new)?;
-            move_entries(new, &self.live)?;
+            move_entries(new, &self.live, &self.inner)?;
             return delete(new);
         }
         // Docker creates an empty directory for a bind mount whose file is missing.
@@ -255,8 +313,29 @@ fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-/// With the directory's own owner, mode and attributes.
-fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+/// The paths of `staying` that lead through `entry`, relative to it. `None` if it stays itself.
+fn staying_in(entry: &Path, staying: &[PathBuf]) -> Option<Vec<PathBuf>> {
+    let name = entry.file_name().unwrap_or_default();
+    let inside = staying.iter().filter_map(|path| path.strip_prefix(name).ok());
+    inside
+        .map(|rest| (rest != Path::new("")).then(|| rest.to_owned()))
+        .collect()
+}
+
+/// Whether [`move_entries`] would move any.
+fn has_entries(directory: &Path, staying: &[PathBuf]) -> io::Result<bool> {
+    for entry in entries(directory)? {
+        if let Some(inside) = staying_in(&entry, staying)
+            && (inside.is_empty() || has_entries(&entry, &inside)?)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// With the directory's own owner, mode and attributes, and without the relative paths `staying`.
+fn move_entries(from: &Path, to: &Path, staying: &[PathBuf]) -> io::Result<()> {
     let (source, target) = (File::open(from)?, File::open(to)?);
     let metadata = source.metadata()?;
     fchown(&target, Some(metadata.uid()), Some(metadata.gid()))?;
@@ -266,7 +345,16 @@ fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
     xattrs::set(&target, &attributes)?;
     target.set_permissions(metadata.permissions())?;
     for entry in entries(from)? {
-        fs::rename(&entry, to.join(entry.file_name().unwrap_or_default()))?;
+        let moved = to.join(entry.file_name().unwrap_or_default());
+        match staying_in(&entry, staying) {
+            None => {}
+            Some(inside) if inside.is_empty() => fs::rename(&entry, moved)?,
+            Some(inside) => {
+                // Neither may be a link.
+                make_private(&entry).and_then(|()| make_private(&moved))?;
+                move_entries(&entry, &moved, &inside)?;
+            }
+        }
     }
     file::sync_directory(to).and_then(|()| file::sync_directory(from))
 }

@@ -1,6 +1,7 @@
 //! Makes the new copies of a restore live: all or none, also after a crash.
 
 use super::fill::device_of;
+use super::inner::INNER_DISK;
 use super::journal::{Item, Journal, Phase, Restoring};
 use super::seconds;
 use super::spot;
@@ -98,7 +99,8 @@ impl Restoring {
                 .iter()
                 .any(|item| item.name == copy.name && item.until == copy.until)
         });
-        Ok((journal.names(), kept))
+        let wholes = journal.items.into_iter().filter(|item| item.part_of.is_none());
+        Ok((wholes.map(|item| item.name).collect(), kept))
     }
 
     /// Everything that could keep a switch from ending.
@@ -154,15 +156,23 @@ impl Restoring {
         let (table, item) = (&self.table, journal.items[index].clone());
         let (name, draft) = (&item.name, item.work.with_extension("draft"));
         let exists = |path: &Path| spot::exists(path).map_err(io("examine", path.display()));
+        item.spot.iter().try_for_each(spot::Spot::check_mounted)?;
         let _hidden = item.spot.is_none().then(|| table.locks.switching.lock());
         if exists(&item.new)? || exists(&draft)? {
             let was_there = table.get(name).is_ok();
-            if !item.is_cleared && table.is_occupied(&item)? {
+            // The copies of its inner disks are found through its own.
+            let mut is_occupied = false;
+            for other in journal.items.iter().filter(|_| !item.is_cleared) {
+                is_occupied |= (other.name == *name || other.whole() == name) && table.is_occupied(other)?;
+            }
+            if is_occupied {
                 let copy = KeptCopy {
                     name: name.clone(),
                     path: item.path.clone(),
                     until: item.until,
-                    reason: if item.is_outdated {
+                    reason: if item.part_of.is_some() {
+                        INNER_DISK
+                    } else if item.is_outdated {
                         KeptCopy::OUTDATED
                     } else {
                         "restore"

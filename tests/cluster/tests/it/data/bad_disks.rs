@@ -7,7 +7,8 @@ use crate::scheduled_backups::{add_target, single_host};
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, Tool, World, run};
 
-const SAVED: &str = "-l shoal.backup=store -l shoal.backup.schedule=off -l shoal.volumes.max-freeze=1m";
+pub(super) const SAVED: &str =
+    "-l shoal.backup=store -l shoal.backup.schedule=off -l shoal.volumes.max-freeze=1m";
 
 const SHOP: &str = r#"
 x-saved: &saved
@@ -25,7 +26,7 @@ volumes: {small: , data: }
 "#;
 
 /// Moves a directory of the host to a disk of its own, on which root has no reserve.
-fn give_disk(host: &Host, directory: &str) {
+pub(super) fn give_disk(host: &Host, directory: &str) {
     script(
         host,
         &format!(

@@ -7,6 +7,7 @@ mod failed_updates;
 mod gaps;
 mod history;
 mod hosts;
+mod inner_disks;
 mod listing;
 mod membership;
 mod mishaps;
