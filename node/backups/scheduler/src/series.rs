@@ -14,6 +14,7 @@ use shoal_api_types::backup::{
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same};
 use shoal_node_core_backup::{history, retention, runs, serials};
+use shoal_node_core_cluster::volumes::records::has_succeeded;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -138,8 +139,22 @@ impl Scheduler {
     ) -> Result<()> {
         let names = records::contents(&saved.subject).cloned().collect();
         let found = self.query(source, Operation::Identify { names }).await;
+        let state = self.state()?.unwrap_or_default();
+        let is_continued = |found: JobReport| {
+            let (mut saved, node) = (saved.clone(), source.subject.node_id.as_str().into());
+            // A copy that a user has chosen, as after a move that the recovered state lacks, has another identity.
+            for (name, own) in &found.identities {
+                if own.filled && has_succeeded(&state, name, &node) {
+                    saved
+                        .identities
+                        .entry(name.clone())
+                        .and_modify(|id| id.clone_from(&own.id));
+                }
+            }
+            records::is_continued(&saved, &source.subject, &found)
+        };
         // The catalog can be older than the last snapshot.
-        if found.is_some_and(|found| records::is_continued(saved, &source.subject, &found))
+        if found.is_some_and(is_continued)
             && let Ok((all, _)) = self.list(target, source).await
         {
             let latest = retention::choose(source, target, &all, "").ok();

@@ -228,8 +228,8 @@ async fn hold_existing(runner: &TaskRunner, task: &Task) -> Result<Vec<VolumeHol
     match held.map_err(temporary)? {
         (holds, None) => Ok(holds),
         (_, Some(name)) => Err(TaskError::NodeFault(format!(
-            "{} {name} is missing on this node, which had its data: restore it, or start without the data by \
-             `shoal volume release {name}`",
+            "{} {name} is missing on this node, which had its data: see `shoal status` for a copy that has moved, \
+             restore it, or start without the data by `shoal volume release {name}`",
             if name.starts_with('/') {
                 "host path"
             } else {

@@ -75,13 +75,12 @@ impl Volumes {
                 found.substitute |= !table.recognize_volume(&found.name, found.empty, &mounts);
             }
             all.retain(|found| removals || !found.substitute);
-            for name in unknown
-                .into_iter()
-                .filter(|name| removals && table.was_removed(name))
-            {
-                if all.iter().all(|found| found.name != name) {
+            for name in unknown.into_iter().filter(|_| removals) {
+                let outgoing = table.was_moved(&name);
+                if (outgoing || table.was_removed(&name)) && all.iter().all(|found| found.name != name) {
                     all.push(FoundVolume {
                         name,
+                        outgoing,
                         removed: true,
                         ..FoundVolume::default()
                     });
@@ -115,7 +114,7 @@ impl Volumes {
         Ok((holds, missing.first().map(|name| (*name).clone())))
     }
 
-    /// Takes this volume or host path for a task's data, even if it is empty and has replaced another.
+    /// Takes this volume or host path for a task's data, even if it is empty and has replaced another, or a move has left it.
     pub async fn accept(&self, name: &str) {
         let path = match name.starts_with('/') {
             true => Some(name.to_owned()),
@@ -169,13 +168,18 @@ impl Volumes {
         };
         let seen = self.host_paths.examine(&path, deadline).await?;
         let (table, name, folder) = (self.table.clone(), found.name.clone(), seen.clone());
-        found.substitute = blocking(move || {
+        let (is_replaced, is_given_away) = blocking(move || {
             Ok(match folder {
-                Some(folder) => !table.recognize_folder(&name, &folder),
-                None => table.origin(&name).is_some(),
+                Some(folder) => (
+                    !table.recognize_folder(&name, &folder),
+                    name.starts_with('/') && !folder.origin.on_network && table.is_given_away(&name),
+                ),
+                None => (table.origin(&name).is_some(), false),
             })
         })
         .await?;
+        found.substitute = is_replaced || is_given_away;
+        found.outgoing |= is_given_away;
         match seen {
             Some(seen) => {
                 (found.external, found.empty) = (seen.origin.on_network, seen.empty);

@@ -15,12 +15,13 @@ use std::{fs, io};
 
 /// Of each kind. The oldest is deleted first.
 const TRACES_MAX: usize = 1024;
+const MOVED: &str = "moved";
 
 #[derive(Clone, Copy)]
 enum Trace {
     /// The daemon has removed the volume.
     Removed,
-    /// A task did not find the volume. Any `docker run -v` may create an empty one in its place.
+    /// A task did not find the volume, or it has [`MOVED`]. Any `docker run -v` may create an empty one in its place.
     Missed,
     /// Holds the [`Origin`] of a volume or host folder.
     Origin,
@@ -57,9 +58,20 @@ impl VolumeTable {
     }
 
     pub(super) fn trace_missed(&self, name: &str) {
-        if !name.starts_with('/') && !self.was_removed(name) {
+        if !name.starts_with('/') && !self.was_removed(name) && !self.was_moved(name) {
             self.set_trace(Trace::Missed, name, Some(""));
         }
+    }
+
+    /// A move is no removal: managers that forget it must not conclude that the data was given up.
+    pub(super) fn trace_moved(&self, name: &str) {
+        self.set_trace(Trace::Removed, name, None);
+        self.set_trace(Trace::Origin, name, None);
+        self.set_trace(Trace::Missed, name, Some(MOVED));
+    }
+
+    pub(super) fn was_moved(&self, name: &str) -> bool {
+        self.trace(Trace::Missed, name).is_some_and(|text| text == MOVED)
     }
 
     /// False for a volume in the place of the one that had the data. Any other is remembered. `mounts` is the mount table.
@@ -106,7 +118,7 @@ impl VolumeTable {
         let is_known =
             self.changed_mount(path, seen).is_none() && !self.origin(path).is_some_and(is_replaced);
         if is_known {
-            self.accept_folder(path, seen);
+            self.remember_folder(path, seen);
         }
         is_known
     }
@@ -182,6 +194,15 @@ impl VolumeTable {
     }
 
     pub(super) fn accept_folder(&self, path: &str, seen: &HostPath) {
+        if !seen.origin.on_network
+            && let Err(error) = self.take_back(path)
+        {
+            tracing::warn!(volume = path, %error, "could not unmark a moved host path");
+        }
+        self.remember_folder(path, seen);
+    }
+
+    fn remember_folder(&self, path: &str, seen: &HostPath) {
         let now = self.of_host(&seen.origin);
         match now.on_network && now.mount.is_empty() {
             true => self.set_trace(Trace::Origin, path, None),

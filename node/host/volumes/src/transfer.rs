@@ -170,7 +170,10 @@ impl VolumeTable {
                 self.reserve(name, original, own(Mark::Incoming))?;
             }
             TransferAction::Activate if mark == own(Mark::Incoming) => {
-                self.set_mark(name, own(Mark::Arrived))?
+                self.set_mark(name, own(Mark::Arrived))?;
+                if self.was_moved(name) {
+                    self.accept(name);
+                }
             }
             TransferAction::Activate if mark != own(Mark::Arrived) => return Err(copy_is_gone(name)),
             TransferAction::Release if mark == own(Mark::Outgoing) => self.set_mark(name, None)?,
@@ -179,7 +182,12 @@ impl VolumeTable {
             TransferAction::Discard if mark == own(Mark::Arrived) && !self.was_used(name) => {
                 self.remove_locked(name)?
             }
-            TransferAction::Delete if mark == own(Mark::Outgoing) => self.remove_locked(name)?,
+            TransferAction::Delete if mark == own(Mark::Outgoing) => {
+                self.remove_locked(name)?;
+                self.trace_moved(name);
+            }
+            // It has become the standby copy.
+            TransferAction::Delete if self.was_removed(name) => self.trace_moved(name),
             // Done already, or the volume is not this move's.
             _ => {}
         }

@@ -238,6 +238,10 @@ impl Scheduler {
                 progress.report(&replica, format!("starts without {volume}, which is disposable"));
                 continue;
             }
+            if let Some(why) = super::moved::objection(&state, copy) {
+                all.push((replica, why));
+                continue;
+            }
             let why = format!(
                 "no snapshot has {volume}: to start without that data, run `{}`",
                 records::release_command(&state, copy)

@@ -64,6 +64,7 @@ impl Scheduler {
             );
             choices.unavailable.push((dump.name, why));
         }
+        self.spare_moved(order, &mut choices, progress).await?;
         if order.request.path.is_empty() && order.meaning.item.is_none() && !order.is_all() {
             self.spare_other_stacks(order, &mut choices.chosen, progress)?;
             self.warn_of_shared(order, &choices.chosen, progress).await?;

@@ -11,6 +11,7 @@ mod content;
 mod disks;
 mod fill;
 mod meaning;
+mod moved;
 mod placement;
 mod removed_stack;
 mod running;

@@ -84,7 +84,9 @@ impl VolumeRecords for Control {
         self.look_for(name).await?;
         let state = self.manager.ledger.current().await?;
         let id = self.find_node(&state, node)?.id.clone();
-        if records::get(&state, name, &id).is_some_and(|copy| copy.missing) {
+        // The node refuses the original of a moved folder until it is told otherwise.
+        let takes_folder = name.starts_with('/') && records::choose(&state, name, &id).is_ok();
+        if takes_folder || records::get(&state, name, &id).is_some_and(|copy| copy.missing) {
             let query = VolumeQuery {
                 names: vec![name.to_owned()],
                 accept: true,

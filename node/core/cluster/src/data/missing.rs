@@ -5,8 +5,11 @@ use shoal_api_types::Timestamp;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{ServiceOptions, VOLUME_AFFINITY};
 use shoal_node_core_host::data::is_guarded;
-use shoal_raft_objects::{NodeId, Task, Volume};
+use shoal_raft_objects::{CopyState, NodeId, Task, Volume};
 use shoal_raft_store::State;
+
+/// Copies that a message lists.
+const LISTED_MAX: usize = 5;
 
 pub struct Missing {
     /// The node has the data from before its newest backup.
@@ -15,7 +18,7 @@ pub struct Missing {
     pub node: String,
     /// Names the data, and all ways to continue.
     pub message: String,
-    /// The command that continues from the newest other copy.
+    /// The command that continues from the newest other copy, or that lists the copies if the data may have moved.
     pub command: Option<String>,
 }
 
@@ -27,6 +30,13 @@ pub(crate) fn is_required(state: &State, task: &Task) -> bool {
         Affinity::Sticky => task.service.labels.contains_key(STACK),
         Affinity::None => false,
     }
+}
+
+/// The same for the host folders of any replica in a group. They move with it, and leave their originals behind.
+pub(crate) fn requires_folders(state: &State, task: &Task) -> bool {
+    let service = state.service(&task.service_id);
+    super::reverted::can_wait(state, task)
+        && service.is_some_and(|service| ServiceOptions::of(&service.spec.labels).group.is_some())
 }
 
 /// Whether another service requires the copy on the task's node. That service would start on a substitute that the task creates.
@@ -48,12 +58,15 @@ pub(crate) fn is_required_by_other(state: &State, task: &Task, name: &str) -> bo
 pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Missing> {
     let is_required = is_required(state, task);
     let may_be_reverted = !state.backup_sources().is_empty() && super::reverted::can_wait(state, task);
-    let names = (is_required || may_be_reverted).then(|| volumes::awaited(state, task))?;
+    let requires_folders = requires_folders(state, task);
+    let names =
+        (is_required || requires_folders || may_be_reverted).then(|| volumes::awaited(state, task))?;
     let copy = names.iter().find_map(|name| {
         let nodes = node.map_or_else(|| awaited_nodes(state, task, name), |node| vec![node.clone()]);
         nodes.iter().find_map(|node| {
-            records::get(state, &name.at(state, node), node)
-                .filter(|copy| copy.missing && (is_required || copy.reverted))
+            records::get(state, &name.at(state, node), node).filter(|copy| {
+                copy.missing && (is_required || copy.reverted || (requires_folders && name.is_path()))
+            })
         })
     })?;
     let (name, node) = (&copy.name, state.node(&copy.node)?.display_name());
@@ -63,12 +76,18 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
     } else {
         " and restart the daemon there"
     };
+    let moved = advice_if_moved(state, copy).filter(|_| !copy.reverted);
+    let first = match &moved {
+        Some(advice) => format!("{advice}; otherwise "),
+        None => String::new(),
+    };
     let mut message = match copy.reverted {
         true => {
             format!("volume {name} on {node} is older than its newest backup, as if its disk was reverted: ")
         }
         false => format!(
-            "volume {name} is missing on {node}: mount its disk{restart}, unmount one that covers it, "
+            "volume {name} is missing on {node}: {first}mount its disk{restart}, unmount one that covers it, \
+             bring back a node that it has moved to, "
         ),
     };
     let newest = newest_copy(state, copy);
@@ -86,7 +105,28 @@ pub fn missing(state: &State, task: &Task, node: Option<&NodeId>) -> Option<Miss
         is_reverted: copy.reverted,
         node: node.to_owned(),
         message,
-        command: newest.map(|(_, command)| command),
+        command: match moved {
+            // A restore would be older than that copy.
+            Some(_) => Some(format!("shoal volume where {name}")),
+            None => newest.map(|(_, command)| command),
+        },
+    })
+}
+
+/// Whether it is the current copy, and its node was removed or does not have it.
+pub fn is_gone(state: &State, copy: &Volume) -> bool {
+    copy.state == CopyState::Current && (copy.missing || state.node(&copy.node).is_none())
+}
+
+/// For data that is gone while another node has files under its name. It may have moved there after the managers' state was saved.
+pub fn advice_if_moved(state: &State, copy: &Volume) -> Option<String> {
+    let name = &copy.name;
+    let others = records::unclaimed(state, name).filter(|_| is_gone(state, copy));
+    let nodes = others.filter_map(|other| Some(state.node(&other.node)?.display_name()));
+    let commands = nodes.map(|node| format!("`shoal volume use {node}/{name}`"));
+    let commands = Vec::from_iter(commands.take(LISTED_MAX)).join(" or ");
+    (!commands.is_empty()).then(|| {
+        format!("another node has files under that name, so if it has moved there, continue with {commands}")
     })
 }
 

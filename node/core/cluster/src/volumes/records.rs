@@ -34,6 +34,12 @@ pub fn named<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Ar
         .filter(move |record| record.name == name)
 }
 
+/// The copies with files that no task is known to have used, on nodes of the cluster.
+pub(crate) fn unclaimed<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Arc<Volume>> {
+    named(state, name)
+        .filter(|copy| copy.state == CopyState::Found && !copy.empty && state.node(&copy.node).is_some())
+}
+
 /// Whether it is a host path on a network file system. Its node may lose the mount like any disk.
 pub(crate) fn is_network_folder(copy: &Volume) -> bool {
     copy.state == CopyState::External && copy.name.starts_with('/')
@@ -187,6 +193,7 @@ pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
             }
             Some(CopyState::Current)
                 if (data::is_required(state, task) && name.is_among(&awaited))
+                    || (name.is_path() && data::requires_folders(state, task))
                     || data::is_required_by_other(state, task, &text) =>
             {
                 existing.push(text);
@@ -291,6 +298,12 @@ pub fn is_displaced(state: &State, name: &str, node: &NodeId) -> bool {
         // `volume use` has skipped it, or its host was removed and has joined again.
         None | Some(Found | Removed) => named(state, name).any(|other| other.state == Current),
     }
+}
+
+/// Whether the copy on `node` is current in the place of one that is outdated.
+pub fn has_succeeded(state: &State, name: &str, node: &NodeId) -> bool {
+    get(state, name, node).is_some_and(|own| own.state == CopyState::Current && !own.missing)
+        && named(state, name).any(|other| other.state == CopyState::Outdated)
 }
 
 /// Makes the copy on `node` the current one, and all others outdated.

@@ -135,7 +135,11 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
         name.split_once('.')
             .is_some_and(|(service, _)| services.contains(service))
     };
+    let followed = forgotten_moves(state, reports);
     let mut writes = Vec::new();
+    for (name, (from, to)) in &followed {
+        writes.extend(records::hand_over(state, (name, from), (name, to)));
+    }
     for (node, found) in reports.iter().filter(|_| records::enabled(state)) {
         let found: BTreeMap<&str, &FoundVolume> =
             found.iter().map(|found| (found.name.as_str(), found)).collect();
@@ -144,10 +148,12 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
             .copied()
             .filter(|name| is_generated(name) && !known.contains(name));
         for name in known.iter().copied().chain(new).filter(|name| {
-            !records::is_moving(state, name) && !crate::standby::is_activating(state, name, node)
+            !records::is_moving(state, name)
+                && !crate::standby::is_activating(state, name, node)
+                && !followed.contains_key(name)
         }) {
             match found.get(name) {
-                Some(found) if found.removed => writes.extend(absent(state, name, node, true)),
+                Some(found) if found.removed => writes.extend(absent(state, name, node, !found.outgoing)),
                 Some(found) if found.substitute && is_expected(state, name, node) => {
                     writes.extend(absent(state, name, node, false))
                 }
@@ -175,17 +181,47 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
     writes
 }
 
+/// By name, the source and the target of each move that the managers' state is too old to know: the current volume has left its
+/// node, and only one other has files. A host path may have unrelated files on any node, so a user chooses among those.
+fn forgotten_moves<'a>(state: &State, reports: &'a Reports) -> BTreeMap<&'a str, (&'a NodeId, &'a NodeId)> {
+    let all = || {
+        let by_node = reports.iter();
+        by_node.flat_map(|(node, all)| all.iter().map(move |found| (node, found)))
+    };
+    let left = all().filter(|(node, found)| {
+        found.removed
+            && found.outgoing
+            && is_expected(state, &found.name, node)
+            && !records::is_moving(state, &found.name)
+            && crate::standby::check_settled(state, &found.name).is_ok()
+    });
+    let follow = |(from, left): (&'a NodeId, &'a FoundVolume)| {
+        let name = left.name.as_str();
+        let mut holders = all().filter(|(node, found)| {
+            found.name == name
+                && !(found.removed || found.empty || found.external || found.outgoing || found.substitute)
+                && records::get(state, name, node)
+                    .is_none_or(|copy| matches!(copy.state, CopyState::Found | CopyState::Removed))
+        });
+        let (to, _) = holders.next()?;
+        let is_only =
+            holders.next().is_none() && records::unclaimed(state, name).all(|copy| copy.node == *to);
+        is_only.then_some((name, (from, to)))
+    };
+    left.filter_map(follow).collect()
+}
+
 /// Whether the absence of this copy is a loss.
 fn is_expected(state: &State, name: &str, node: &NodeId) -> bool {
     records::get(state, name, node)
         .is_some_and(|copy| copy.state == CopyState::Current || records::is_network_folder(copy))
 }
 
-/// The query that makes a node accept the substitutes which replace no current data.
+/// The query that makes a node accept the substitutes which replace no current data. The original of a move stays marked.
 pub fn of_harmless_substitutes(state: &State, node: &NodeId, report: &[FoundVolume]) -> Option<VolumeQuery> {
     let harmless = report
         .iter()
-        .filter(|found| found.substitute && !is_expected(state, &found.name, node));
+        .filter(|found| found.substitute && !found.outgoing && !is_expected(state, &found.name, node));
     let names: Vec<String> = harmless.map(|found| found.name.clone()).collect();
     (!names.is_empty()).then(|| VolumeQuery {
         names,
@@ -241,6 +277,8 @@ fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
         Some(Released) => Released,
         // After `volume use`, a restore with --force is all that the original needs.
         Some(Current) => Current,
+        // A user has released the data, and the next task takes the folder as it is.
+        Some(Reserved) if found.outgoing && found.name.starts_with('/') => Reserved,
         _ if found.outgoing => Outdated,
         Some(Outdated) => Outdated,
         Some(Reserved) if found.empty => Reserved,

@@ -1,7 +1,8 @@
 //! This node's part in the move of a host folder or file.
 //!
 //! The target fills the path in place, since it may be a mount point. It claims only an empty one, with a mark in the data root.
-//! The source changes no file, because the host may have other uses for them. Its mark lets a move back set them aside.
+//! The source changes no file, because the host may have other uses for them. Its mark keeps tasks off them if the
+//! managers forget the move, and lets a move back set them aside.
 
 use super::{ACTIVE_FOR, Session, copy_is_gone, interrupted};
 use crate::containers::Container;
@@ -71,7 +72,12 @@ impl VolumeTable {
                 self.activate_folder(path, arrived)?
             }
             TransferAction::Activate => return Err(copy_is_gone(path)),
-            TransferAction::Release => *session = Session::default(),
+            TransferAction::Release => {
+                *session = Session::default();
+                if has(path, &outgoing) {
+                    self.take_back(path)?;
+                }
+            }
             TransferAction::Discard if has(path, &incoming) => self.discard_folder(path, session)?,
             TransferAction::Delete | TransferAction::SeedStandby(_) => {
                 *session = Session::default();
@@ -93,6 +99,11 @@ impl VolumeTable {
             let (folder, mirror) = (table.existing_folder(&transfer.volume)?, session.begin(&pass)?);
             if pass.last {
                 table.check_no_writer(&transfer.volume)?;
+                // A folder has to be able to leave a full disk. The end of the move marks it again.
+                let mark = Mark::Outgoing(transfer.move_id.clone());
+                if let Err(error) = table.claim(&transfer.volume, mark, &folder.metadata) {
+                    tracing::warn!(volume = transfer.volume, %error, "could not mark a moved host path");
+                }
             }
             pipe::produce(cancel, move |out| {
                 let (mirror, now) = (
@@ -257,6 +268,22 @@ impl VolumeTable {
                 user.name
             )))
         })
+    }
+
+    /// Whether it is the original that a move has left. Blocks.
+    pub(crate) fn is_given_away(&self, path: &str) -> bool {
+        matches!(self.claim_of(path), Some(Mark::Outgoing(_)))
+    }
+
+    /// Makes such an original data again. It keeps a mark, so that a later move can still set it aside. Blocks.
+    pub(crate) fn take_back(&self, path: &str) -> Result<()> {
+        let Some(Mark::Outgoing(id)) = self.claim_of(path) else {
+            return Ok(());
+        };
+        let found = fs::metadata(path).map_err(io("examine", path))?;
+        // A removal needs no space.
+        self.claim(path, Mark::Arrived(id), &found)
+            .or_else(|_| file::remove(&self.claim_file(path)).map_err(io("unmark", path)))
     }
 
     fn claim_of(&self, path: &str) -> Option<Mark> {

@@ -1,0 +1,141 @@
+//! Managers whose state is from before a move.
+
+use super::mishaps::script;
+use super::{DEPLOY, LIMIT, Project, join, shoal};
+use crate::across_nodes::{name, ok, sh};
+use crate::released::commands::await_exec;
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{Host, Tool, eventually};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const FILE: &str = r#"
+x-quick: &quick
+  image: IMAGE
+  command: sleep 999
+  stop_signal: SIGKILL
+  deploy: {update_config: {monitor: 300ms}, restart_policy: {delay: 1s}}
+services:
+  folder: {<<: *quick, volumes: ["FOLDER:/d"]}
+  volume: {<<: *quick, volumes: ["data:/d"]}
+volumes: {data: }
+"#;
+const REPLICAS: [&str; 2] = ["app_folder.1", "app_volume.1"];
+
+/// Gives a stopped host its own files at `srv`.
+fn separate(host: &mut Host, srv: &Path) {
+    let wrapper = format!(
+        "#!/bin/sh\nexec unshare -m sh -ec 'mount --bind {}/srv {}; exec \"$@\"' - \"$@\"",
+        host.dir().display(),
+        srv.display()
+    );
+    fs::write(host.dir().join("wrapper"), wrapper).unwrap();
+    script(host, "mkdir srv; chmod +x wrapper");
+    host.wrapper = Some(host.dir().join("wrapper"));
+}
+
+/// A manager and two workers, the first of which has the data. Returns the folder too.
+fn deployed() -> (Cluster, PathBuf) {
+    let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);
+    let srv = c.hosts[1].dir().join("srv");
+    fs::create_dir_all(srv.join("app")).unwrap();
+    for n in [0, 2] {
+        c.hosts[n].stop();
+        separate(&mut c.hosts[n], &srv);
+        c.hosts[n].start();
+    }
+    c.await_ready(3);
+    let (manager, folder) = (&c.hosts[0], srv.join("app"));
+    let deploy = format!("{DEPLOY} --data-node {}", name(&c.hosts[1]));
+    Project::new(manager, "app", &FILE.replace("FOLDER", folder.to_str().unwrap())).expect(&deploy, 0, &[]);
+    for replica in REPLICAS {
+        sh(manager, &format!("exec {replica}"), "echo first >/d/f");
+    }
+    (c, folder)
+}
+
+fn move_and_write(c: &Cluster) {
+    let (manager, target) = (&c.hosts[0], name(&c.hosts[2]));
+    for replica in REPLICAS {
+        shoal(manager, &format!("service move {replica} {target}"), 0, &[]);
+        sh(manager, &format!("exec {replica}"), "echo moved >>/d/f");
+    }
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_reverted_manager_does_not_start_on_the_original() {
+    let (mut c, folder) = deployed();
+    c.hosts[0].stop();
+    script(&c.hosts[0], "cp -ax data image");
+    c.hosts[0].start();
+    c.await_ready(3);
+    move_and_write(&c);
+    c.hosts[0].stop();
+    script(&c.hosts[0], "mv data lost; mv image data");
+    c.hosts[0].start();
+
+    let (manager, source) = (&c.hosts[0], &c.hosts[1]);
+    let choose = |host: &Host| format!("volume use {}/{}", name(host), folder.display());
+    let advice = choose(&c.hosts[2]);
+    eventually("the moved folder is named", LIMIT, || {
+        assert_eq!(ok(source, "ps -q"), "", "the original is served");
+        let problems = manager.api("GET", "/shoal/problems", None).text();
+        (problems.contains("data-missing") && problems.contains(&advice)).then_some(())
+    });
+    shoal(manager, &advice, 0, &[]);
+    for replica in REPLICAS {
+        await_exec(manager, replica, "cat /d/f", "first moved");
+    }
+
+    // A user can still return to the original.
+    ok(manager, "service scale app_folder=0");
+    eventually("the task has ended", LIMIT, || {
+        ok(&c.hosts[2], "ps -q -f name=app_folder")
+            .is_empty()
+            .then_some(())
+    });
+    shoal(manager, &choose(source), 0, &[]);
+    ok(manager, "service scale -d app_folder=1");
+    await_exec(manager, REPLICAS[0], "cat /d/f", "first");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_recovery_does_not_restore_over_moved_data() {
+    let (mut c, folder) = deployed();
+    let target = format!("{} --key-file key", c.world.dir().join("target").display());
+    let add = format!("backup target add --default --schedule off safe {target}");
+    shoal(&c.hosts[0], &add, 0, &[]);
+    shoal(&c.hosts[0], "backup run", 0, &[]);
+    move_and_write(&c);
+    c.hosts[0].crash();
+
+    let mut manager = c.world.host();
+    manager.name = "new".into();
+    manager.install(Tool::Restic);
+    separate(&mut manager, folder.parent().unwrap());
+    manager.start();
+    shoal(&manager, &format!("backup recover {target}"), 0, &REPLICAS);
+    for worker in &c.hosts[1..] {
+        ok(worker, "swarm leave");
+        join(worker, &manager, "worker");
+    }
+    eventually("the workers are ready", LIMIT, || {
+        (ok(&manager, "node ls").matches("Ready").count() == 3).then_some(())
+    });
+    let advice =
+        [folder.to_str().unwrap(), "app_data"].map(|data| format!("volume use {}/{data}", name(&c.hosts[2])));
+    shoal(&manager, "backup restore --all", 1, &[&advice[0], &advice[1]]);
+    assert_eq!(ok(&c.hosts[1], "ps -q"), "", "older data is served");
+    for (replica, advice) in REPLICAS.iter().zip(&advice) {
+        shoal(&manager, advice, 0, &[]);
+        await_exec(&manager, replica, "cat /d/f", "first moved");
+    }
+    shoal(&manager, "backup restore --all", 0, &[]);
+    shoal(&manager, "backup resume -y", 0, &[]);
+    shoal(&manager, "backup run app", 0, &[]);
+    for replica in REPLICAS {
+        await_exec(&manager, replica, "cat /d/f", "first moved");
+    }
+}
