@@ -29,9 +29,10 @@ pub(crate) fn describe(
         };
         let (task, reason) = (&replica.task, reason(state, service, slot, &replica));
         // A replica may be returning with an earlier version, which fits other nodes.
-        let inactive = inactive
-            .entry(task.spec_version)
-            .or_insert_with(|| inactive_nodes(state, &task::version_of(service, task)));
+        let inactive = inactive.entry(task.spec_version).or_insert_with(|| {
+            let own = (task.spec_version != service.spec_version).then(|| task::version_of(service, task));
+            inactive_nodes(state, own.as_ref().unwrap_or(service))
+        });
         let ended = slot.tasks.iter().rfind(|other| !task::is_wanted(other));
         let failed = ended.filter(|ended| task::ended_by_itself(ended) && ended.status.err != reason);
         let status = ReplicaStatus {
