@@ -12,7 +12,7 @@ use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_backup::scope::Scope;
 use shoal_node_core_backup::sets::{Set, subpaths};
 use shoal_node_core_backup::wanted::Wanted;
-use shoal_node_core_backup::{containers, records, services};
+use shoal_node_core_backup::{containers, records, services, timing};
 use shoal_raft_objects::{BackupSource, BackupTarget, FeatureLevel};
 use shoal_raft_store::State;
 use std::time::Duration;
@@ -58,9 +58,18 @@ impl Scheduler {
             .filter(|wanted| exists(&wanted.target))
             .cloned()
             .collect();
+        let state = self.state()?.unwrap_or_default();
+        let promotions = state
+            .standbys()
+            .iter()
+            .filter_map(|record| record.last_promotion.as_ref());
+        let promoted = promotions.map(|past| past.at).max();
         let reconcile = |all: &mut Vec<BackupSource>| {
             all.retain(|record| exists(&record.source.target));
             records::reconcile(all, &wanted, &nodes, now());
+            if let Some(promoted) = promoted {
+                timing::refresh_after_promotion(all, promoted, now());
+            }
             Ok(())
         };
         self.swarm.change(&reconcile).await?;

@@ -200,11 +200,23 @@ pub fn is_continued(saved: &Source, present: &Subject, found: &JobReport) -> boo
         saved.identities.get(name) == ids.get(name)
             && !counts.is_some_and(|(own, newest)| own.is_behind(newest))
     };
+    // A promotion or a move has given the volume another identity since its last backup.
+    let is_successor = |name: &String| {
+        let counts = found.counts.get(name).zip(required.get(name));
+        saved.awaits_restore
+            && old.kind == SourceKind::Service
+            && old.volumes.contains(name)
+            && found
+                .identities
+                .get(name)
+                .is_some_and(|own| own.filled && saved.identities.get(name) != Some(&own.id))
+            && counts.is_some_and(|(own, newest)| own.created_at > newest.created_at)
+    };
     // Only a volume's identity is unique across hosts. A single host has no id, and a recovered source has taken its present node's.
     let is_same_host = (&old.node_id, &old.node) == (&present.node_id, &present.node)
         && (!(old.node_id.is_empty() || saved.awaits_restore) || old.folders.iter().any(is_known));
     (is_same_host || old.volumes.iter().any(is_known))
-        && contents(old).all(|name| !is_known(name) || is_current(name))
+        && contents(old).all(|name| !is_known(name) || is_current(name) || is_successor(name))
 }
 
 /// The names of the volumes and host paths.

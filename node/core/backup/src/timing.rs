@@ -1,7 +1,7 @@
 //! When a source is due. Only stored results count, so a new leader repeats an interrupted backup and runs a missed one once.
 
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{Source, SourceKind, SourceStatus};
+use shoal_api_types::backup::{GoodBackup, Source, SourceKind, SourceStatus};
 use shoal_node_core_schedule::cron::Schedule;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::sync::Arc;
@@ -107,6 +107,19 @@ pub(crate) fn request_refresh(cluster: &mut Source, urgent: bool, now: Timestamp
     };
     if cluster.since <= last.time {
         cluster.since = now.max(Timestamp::from_unix(last.time.seconds + REFRESH_INTERVAL, 0));
+    }
+}
+
+/// Makes each saved state due that is from before the last promotion: a recovery from it would return to the old owner's data.
+pub fn refresh_after_promotion(all: &mut [BackupSource], promoted: Timestamp, now: Timestamp) {
+    for BackupSource { source, .. } in all {
+        let is_outdated = |last: &GoodBackup| {
+            let is_due = last.time < source.since && source.since <= now;
+            last.time < promoted && promoted <= now && !is_due
+        };
+        if source.subject.kind == SourceKind::Cluster && source.last.as_ref().is_some_and(is_outdated) {
+            request_refresh(source, true, now);
+        }
     }
 }
 

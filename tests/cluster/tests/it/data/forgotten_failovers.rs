@@ -1,0 +1,112 @@
+//! The managers' state goes back to before a failover.
+
+use super::mishaps::script;
+use super::owners::add_default_target;
+use super::{LIMIT, empty_host, join, shoal};
+use crate::across_nodes::{name, ok, sh, words};
+use crate::released::commands::await_exec;
+use crate::replica_move::files;
+use crate::standby::{await_point, await_status, lose_host, promote_to};
+use shoal_api_types::backup::{SourceKind, SourceStatus};
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{Host, Tool, eventually};
+use std::fs;
+
+/// Returns the owner and the standby.
+fn create_db(c: &Cluster) -> (usize, usize) {
+    let options = "--constraint node.role==worker --update-monitor 100ms -l shoal.volumes.standby=1s \
+                   -l shoal.volumes.max-freeze=20s --mount src=data,dst=/d";
+    c.sleepers(0, "db", 1, &words(options));
+    sh(&c.hosts[0], "exec db.1", "echo old >/d/f");
+    await_point(c)
+}
+
+fn fail_over(c: &mut Cluster, owner: usize, standby: usize) {
+    lose_host(c, owner);
+    promote_to(c, standby);
+    sh(&c.hosts[0], "exec db.1", "echo new >/d/f");
+}
+
+/// Reverts the manager to before a failover. The old owner is back first, so the data diverges.
+fn revert_failover(c: &mut Cluster) -> (usize, usize) {
+    let (owner, standby) = create_db(c);
+    c.hosts[0].stop();
+    script(&c.hosts[0], "cp -ax data image");
+    c.hosts[0].start();
+    await_point(c);
+    fail_over(c, owner, standby);
+
+    c.hosts[standby].crash();
+    c.hosts[0].stop();
+    script(&c.hosts[0], "mv data lost; mv image data");
+    c.hosts[0].start();
+    c.hosts[owner].start();
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "old");
+    sh(&c.hosts[0], "exec db.1", "echo diverged >/d/f");
+    c.hosts[standby].start();
+    (owner, standby)
+}
+
+fn await_kept(c: &Cluster, host: &Host, content: &str) {
+    await_status(c, "the other data is kept", |status| {
+        status.kept.iter().any(|kept| {
+            let text = fs::read_to_string(files(host, &kept.name).join("f"));
+            kept.node == name(host) && text.is_ok_and(|text| text.trim() == content)
+        })
+    });
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_reverted_manager_undoes_no_failover() {
+    let mut c = Cluster::form(1, 2);
+    let (owner, standby) = revert_failover(&mut c);
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "new");
+    await_kept(&c, &c.hosts[owner], "diverged");
+    assert_eq!(await_point(&c), (standby, owner));
+    assert_eq!(ok(&c.hosts[owner], "ps -q"), "");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn the_promoted_data_of_a_restricted_worker_becomes_a_kept_version() {
+    let mut c = Cluster::form(1, 2);
+    shoal(&c.hosts[0], "swarm update --worker-forwarding=false", 0, &[]);
+    let (owner, standby) = revert_failover(&mut c);
+    await_kept(&c, &c.hosts[standby], "new");
+    assert_eq!(await_point(&c), (owner, standby));
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "diverged");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_recovery_undoes_no_failover() {
+    let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);
+    add_default_target(&c.hosts[0], &c.world);
+    let (owner, standby) = create_db(&c);
+    shoal(&c.hosts[0], "backup run", 0, &[]);
+    fail_over(&mut c, owner, standby);
+    let promotion = await_status(&c, "the promotion", |_| true)
+        .last_promotion
+        .unwrap();
+    eventually("the state is saved again", LIMIT, || {
+        let all: Vec<SourceStatus> =
+            serde_json::from_value(c.hosts[0].api("GET", "/shoal/backups", None).json()).unwrap();
+        let state = all
+            .into_iter()
+            .find(|status| status.source.subject.kind == SourceKind::Cluster)?;
+        (state.source.last?.time > promotion.at).then_some(())
+    });
+    c.hosts[0].crash();
+    c.hosts[owner].start();
+    let new = &empty_host(&mut c.world, "new");
+    let recover = format!("backup recover --key-file key {}/store", c.world.dir().display());
+    shoal(new, &recover, 0, &[]);
+    for host in [owner, standby] {
+        ok(&c.hosts[host], "swarm leave");
+        join(&c.hosts[host], new, "worker");
+    }
+    await_exec(new, "db.1", "cat /d/f", "new");
+    shoal(new, "backup restore --all", 0, &[]);
+    await_exec(new, "db.1", "cat /d/f", "new");
+}
