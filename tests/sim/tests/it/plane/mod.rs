@@ -13,6 +13,7 @@ mod remedies;
 mod replacements;
 mod restarts;
 mod schedules;
+mod spares;
 mod start_first;
 mod start_order;
 mod stopping;

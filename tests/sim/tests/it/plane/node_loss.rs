@@ -8,18 +8,18 @@ use shoal_tests_sim::plane::world::World;
 use std::collections::BTreeSet;
 
 /// Performs commands that are separated by semicolons.
-fn play(world: &mut World, commands: &str) {
+pub(super) fn play(world: &mut World, commands: &str) {
     commands.split(';').for_each(|line| perform(world, line));
 }
 
-fn cluster(nodes: usize, commands: &str) -> World {
+pub(super) fn cluster(nodes: usize, commands: &str) -> World {
     let mut world = World::new(1, nodes);
     play(&mut world, commands);
     world
 }
 
 /// The containers that really run.
-fn containers(world: &World) -> BTreeSet<TaskId> {
+pub(super) fn containers(world: &World) -> BTreeSet<TaskId> {
     world
         .hosts
         .values()
@@ -28,7 +28,7 @@ fn containers(world: &World) -> BTreeSet<TaskId> {
         .collect()
 }
 
-fn spread(world: &World) -> Vec<usize> {
+pub(super) fn spread(world: &World) -> Vec<usize> {
     world
         .hosts
         .values()
@@ -36,7 +36,7 @@ fn spread(world: &World) -> Vec<usize> {
         .collect()
 }
 
-fn hold(world: &World, node: &str) -> Option<HoldReason> {
+pub(super) fn hold(world: &World, node: &str) -> Option<HoldReason> {
     world
         .state
         .node(&node.into())
@@ -134,85 +134,6 @@ fn mass_silence_delays_and_then_paces_replacement() {
     for running in 3..=6 {
         assert_eq!(containers(&world).len(), running);
         play(&mut world, "run 4500ms");
-    }
-}
-
-/// Creates a service whose replicas are all on the two workers.
-fn on_workers(options: &str) -> World {
-    cluster(
-        5,
-        &format!(
-            "pause n1; pause n2; pause n3; create web {options}; run 2s; activate n1; activate n2; activate n3"
-        ),
-    )
-}
-
-#[test]
-fn a_service_without_a_reachable_replica_gets_one_despite_a_hold() {
-    let mut world = on_workers("replicas=4");
-    play(&mut world, "kill n4; kill n5; run 6s");
-    assert_eq!(hold(&world, "n4"), Some(HoldReason::MassSilence));
-    assert_eq!(containers(&world).len(), 1);
-    play(&mut world, "leader; run 30s");
-    assert_eq!(containers(&world).len(), 1);
-    // The original has ended with its host, so the spare stays.
-    let spare = containers(&world);
-    play(&mut world, "boot n4; boot n5; run 15s");
-    assert!(containers(&world).is_superset(&spare));
-    assert_eq!(containers(&world).len(), 4);
-}
-
-#[test]
-fn a_spare_gives_way_to_an_original_that_still_runs() {
-    let mut world = on_workers("replicas=2");
-    let before = containers(&world);
-    play(&mut world, "cut n4; cut n5; run 20s");
-    assert_eq!(containers(&world).len(), 3);
-    play(&mut world, "mend n4; mend n5; run 10s");
-    assert_eq!(containers(&world), before);
-}
-
-#[test]
-fn only_replicas_that_may_overlap_get_a_spare() {
-    for options in [
-        "volume=data affinity=none",
-        "restart=none",
-        "shoal.node-loss=wait",
-        "shoal.node-loss=at-most-once",
-        "job=1 image=once:100",
-    ] {
-        let mut world = on_workers(options);
-        play(&mut world, "kill n4; kill n5; run 20s");
-        assert_eq!(spread(&world), [0; 5], "{options}");
-    }
-}
-
-#[test]
-fn a_cold_start_does_not_keep_an_only_replica_down() {
-    let mut world = cluster(
-        3,
-        "create web; run 2s; kill n1; kill n2; kill n3; boot n2; boot n3",
-    );
-    world.start_cold();
-    play(&mut world, "run 12s");
-    assert_eq!(hold(&world, "n1"), Some(HoldReason::ColdStart));
-    assert_eq!(containers(&world).len(), 1);
-}
-
-#[test]
-fn lost_tasks_give_their_addresses_to_their_replacements() {
-    // With 12 replicas and the virtual IP, the subnet is full.
-    for (replicas, loss) in [(9, "kill n1"), (12, "kill n1; run 6s; drain n1")] {
-        let mut world = World::new(1, 1);
-        world.network("small", "10.0.1.0/28", false);
-        let mut spec = service("web", "web", replicas);
-        spec.task_template.networks =
-            serde_json::from_value(serde_json::json!([{"Target": "small"}])).unwrap();
-        world.create(spec);
-        play(&mut world, &format!("run 2s; join n2; {loss}; run 15s"));
-        assert_eq!(spread(&world), [0, replicas as usize], "{loss}");
-        play(&mut world, "boot n1; run 10s");
-        assert_eq!(spread(&world), [0, replicas as usize], "{loss}");
     }
 }
 

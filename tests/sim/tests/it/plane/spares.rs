@@ -1,0 +1,85 @@
+//! Neither a hold nor a full subnet keeps a stateless service down. Nodes n1 to n3 are managers.
+
+use super::node_loss::{cluster, containers, hold, play, spread};
+use super::random::service;
+use shoal_raft_objects::HoldReason;
+use shoal_tests_sim::plane::world::World;
+
+/// Creates a service whose replicas are all on the two workers.
+fn on_workers(options: &str) -> World {
+    cluster(
+        5,
+        &format!(
+            "pause n1; pause n2; pause n3; create web {options}; run 2s; activate n1; activate n2; activate n3"
+        ),
+    )
+}
+
+#[test]
+fn a_service_without_a_reachable_replica_gets_one_despite_a_hold() {
+    let mut world = on_workers("replicas=4");
+    play(&mut world, "kill n4; kill n5; run 6s");
+    assert_eq!(hold(&world, "n4"), Some(HoldReason::MassSilence));
+    assert_eq!(containers(&world).len(), 1);
+    play(&mut world, "leader; run 30s");
+    assert_eq!(containers(&world).len(), 1);
+    // The original has ended with its host, so the spare stays.
+    let spare = containers(&world);
+    play(&mut world, "boot n4; boot n5; run 15s");
+    assert!(containers(&world).is_superset(&spare));
+    assert_eq!(containers(&world).len(), 4);
+}
+
+#[test]
+fn a_spare_gives_way_to_an_original_that_still_runs() {
+    let mut world = on_workers("replicas=2");
+    let before = containers(&world);
+    play(&mut world, "cut n4; cut n5; run 20s");
+    assert_eq!(containers(&world).len(), 3);
+    play(&mut world, "mend n4; mend n5; run 10s");
+    assert_eq!(containers(&world), before);
+}
+
+#[test]
+fn only_replicas_that_may_overlap_get_a_spare() {
+    for options in [
+        "volume=data affinity=none",
+        "restart=none",
+        "shoal.node-loss=wait",
+        "shoal.node-loss=at-most-once",
+        "job=1 image=once:100",
+    ] {
+        let mut world = on_workers(options);
+        play(&mut world, "kill n4; kill n5; run 20s");
+        assert_eq!(spread(&world), [0; 5], "{options}");
+    }
+}
+
+#[test]
+fn a_cold_start_does_not_keep_an_only_replica_down() {
+    let mut world = cluster(
+        3,
+        "create web; run 2s; kill n1; kill n2; kill n3; boot n2; boot n3",
+    );
+    world.start_cold();
+    play(&mut world, "run 12s");
+    assert_eq!(hold(&world, "n1"), Some(HoldReason::ColdStart));
+    assert_eq!(containers(&world).len(), 1);
+}
+
+#[test]
+fn lost_tasks_give_their_addresses_to_their_replacements() {
+    // With 12 replicas and the virtual IP, the subnet is full.
+    for (replicas, loss) in [(9, "kill n1"), (12, "kill n1; run 6s; drain n1")] {
+        let mut world = World::new(1, 1);
+        world.network("small", "10.0.1.0/28", false);
+        let mut spec = service("web", "web", replicas);
+        spec.task_template.networks =
+            serde_json::from_value(serde_json::json!([{"Target": "small"}])).unwrap();
+        world.create(spec);
+        play(&mut world, &format!("run 2s; join n2; {loss}; run 15s"));
+        assert_eq!(spread(&world), [0, replicas as usize], "{loss}");
+        play(&mut world, "boot n1; run 10s");
+        assert_eq!(spread(&world), [0, replicas as usize], "{loss}");
+    }
+}
