@@ -186,7 +186,7 @@ part_recovery() {
   install_from_conda seaweedfs weed
   use_postgres_image
   SHOAL_TEST_SEAWEEDFS=$tools/seaweedfs/bin/weed \
-    cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: backup_jobs::
+    cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: backup_jobs:: only_its_approved_jobs
 }
 
 # Backs up, lists, restores and recovers the data of stacks, also with failing disks and killed daemons.

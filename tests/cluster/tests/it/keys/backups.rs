@@ -35,7 +35,7 @@ fn assert_restores(manager: &Host, worker: &Host, arguments: &str) {
 }
 
 #[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+#[ignore = "needs an S3 server: tests/run long recovery"]
 fn a_restricted_worker_receives_only_its_approved_jobs() {
     let mut c = Cluster::form_prepared(1, 0, |host| {
         let path = format!("{}:{}", host.dir().display(), std::env::var("PATH").unwrap());
