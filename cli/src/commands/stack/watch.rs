@@ -11,7 +11,7 @@ use shoal_api_types::Timestamp;
 use shoal_api_types::swarm::{Service, Task};
 use shoal_node_core_compose::jobs;
 use shoal_node_core_compose::progress::{Observation, State, Watched, observe};
-use shoal_node_core_compose::status::text::{Cause, cause};
+use shoal_node_core_compose::status::text::{Cause, cause, names_task};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -160,7 +160,7 @@ async fn evidence(s: &Session, stack: &str, service: &Service, reason: &str) -> 
     let task = suspects.max_by_key(|task| {
         let state = task.status.state.as_str();
         (
-            reason.contains(&task.id),
+            names_task(reason, &task.id),
             matches!(state, "failed" | "rejected" | "complete"),
             task.meta.created_at,
         )

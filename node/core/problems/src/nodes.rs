@@ -4,7 +4,8 @@ use crate::codes::*;
 use crate::host;
 use shoal_api_types::durations::human;
 use shoal_api_types::problems::Problem;
-use shoal_node_core_cluster::liveness::{SHUT_DOWN, waiting_machine};
+use shoal_node_core_cluster::liveness::waiting_machine;
+use shoal_node_core_cluster::status::text;
 use shoal_raft_objects::{Availability, Node, NodeId, NodeState, Now};
 use shoal_raft_store::State;
 use std::time::Duration;
@@ -22,7 +23,7 @@ const CLONE_NOTICE: Duration = Duration::from_secs(3600);
 pub(crate) fn is_rebooting(node: &Node, now: Now) -> bool {
     let age = now.clock.since(node.status.since);
     match node.status.state {
-        NodeState::Down => node.status.message == SHUT_DOWN && age < REBOOT_TIME,
+        NodeState::Down => text::has_shut_down(node) && age < REBOOT_TIME,
         NodeState::Ready => age < RETURN_TIME && node.status.since.since(node.meta.entered) > JOIN_TIME,
         _ => false,
     }
@@ -35,10 +36,7 @@ pub(crate) fn is_due_to_reboot(state: &State, found: &Problem, now: Now) -> bool
             .nodes()
             .iter()
             .filter(|node| is_rebooting(node, now))
-            .any(|node| {
-                found.object_id == node.id.as_str()
-                    || found.reason.contains(&format!("node {} (", node.display_name()))
-            })
+            .any(|node| found.object_id == node.id.as_str() || text::names_peer(&found.reason, node))
 }
 
 /// `is_silent`: the node did not respond to the request for its report.
@@ -108,8 +106,9 @@ fn down(node: &Node, now: Now) -> Problem {
         "" => "it sends no heartbeats".to_owned(),
         message => message.to_owned(),
     };
+    // Each node finds stalled hosts for itself, and the managers do not learn of them.
     if node.is_in_service() {
-        reason += "; its tasks still get requests";
+        reason += "; its tasks get requests unless the whole host has stalled";
     }
     if let Some(hold) = node.hold() {
         let left = human(hold.until.since(now.clock).as_secs() as i64).to_lowercase();

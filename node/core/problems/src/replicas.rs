@@ -102,7 +102,7 @@ impl Context<'_> {
                 ReplicaPhase::Failed => gave_up(&found.reason),
                 _ => found.reason.clone(),
             },
-            detail: match *error == format!("task: non-zero exit ({exit_code})") {
+            detail: match text::is_only_exit_status(error, exit_code) {
                 true => String::new(),
                 false => error.clone(),
             },

@@ -3,10 +3,13 @@
 //! Nodes report a failure only as text, and stored tasks and released daemons have nothing else. The texts cannot change.
 
 use shoal_node_core_host::task::{routed_port, shared_network, start};
-use shoal_raft_objects::Task;
+use shoal_raft_objects::{Node, Task};
 
 /// Docker's beginning of the error of a task without a node.
 pub(crate) const NO_NODE: &str = "no suitable node";
+/// The causes of a stopped update that no task's error shows.
+pub(crate) const DEADLINE: &str = "the progress deadline";
+pub(crate) const FETCH: &str = "failure to fetch the image";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
@@ -17,6 +20,8 @@ pub enum Cause {
     NeverHealthy,
     /// The container whose network it uses has ended.
     OwnerLost,
+    /// Its port accepts no connection yet, and its time limit has not passed.
+    PortAwaited,
     PortUnreachable,
     Other,
 }
@@ -27,9 +32,20 @@ pub fn cause(error: &str) -> Cause {
         _ if error.contains(start::UNHEALTHY) => Cause::Unhealthy,
         _ if error.is_empty() || error.starts_with("task: non-zero exit") => Cause::Exit,
         _ if error.contains(shared_network::OWNER_LOST) => Cause::OwnerLost,
+        _ if error.starts_with(routed_port::WAITING) => Cause::PortAwaited,
         _ if error.starts_with(routed_port::UNREACHABLE) => Cause::PortUnreachable,
         _ => Cause::Other,
     }
+}
+
+/// Whether the error says nothing but this exit status.
+pub fn is_only_exit_status(error: &str, exit_code: impl std::fmt::Display) -> bool {
+    error == format!("task: non-zero exit ({exit_code})")
+}
+
+/// Whether the error of a pending task is about one of its volumes.
+pub(crate) fn waits_for_volume(error: &str) -> bool {
+    error.contains("volume ")
 }
 
 /// Names the kind of an error without quoting it.
@@ -80,6 +96,16 @@ fn details<'a>(text: &'a str, start: &str) -> Option<&'a str> {
     text.strip_prefix(start)?.strip_prefix(" (")?.strip_suffix(')')
 }
 
+/// Whether the reason why an update or a rollout has stopped blames this task.
+pub fn names_task(reason: &str, id: &str) -> bool {
+    reason.contains(id)
+}
+
+/// Whether an update's message has a cause that would be lost with it.
+pub(crate) fn has_own_cause(message: &str) -> bool {
+    message.contains(DEADLINE) || message.contains(FETCH)
+}
+
 /// `: CAUSE` from the message of a completed rollback; empty if it names none.
 pub fn rollback_cause(message: &str) -> &str {
     message.trim_start_matches("rollback completed")
@@ -88,4 +114,14 @@ pub fn rollback_cause(message: &str) -> &str {
 /// A leader of an earlier release marks an update that a dependency has paused only in its message.
 pub(super) fn is_paused_by_dependency(message: &str) -> bool {
     message.starts_with("dependency failed")
+}
+
+/// Whether a node that is down has announced that beforehand.
+pub fn has_shut_down(node: &Node) -> bool {
+    node.status.message == crate::liveness::SHUT_DOWN
+}
+
+/// Whether another node's warning about the data path is about the path to `node`.
+pub fn names_peer(warning: &str, node: &Node) -> bool {
+    warning.contains(&format!("node {} (", node.display_name()))
 }

@@ -3,6 +3,7 @@
 use super::records::{self, changed, users};
 use super::{Affinity, Replica, prototypes};
 use crate::liveness;
+use crate::status::text;
 use crate::task::{is_wanted, occupies};
 use shoal_node_core_host::data::host_path;
 use shoal_node_core_host::task::volumes::generated_for;
@@ -60,7 +61,7 @@ pub fn of_waiting(state: &State) -> Option<VolumeQuery> {
             && state
                 .tasks_of_service(&service.id)
                 .any(|task| match task.status.state {
-                    TaskState::Pending => is_wanted(task) && task.status.err.contains("volume "),
+                    TaskState::Pending => is_wanted(task) && text::waits_for_volume(&task.status.err),
                     TaskState::Rejected => {
                         !(task.existing_volumes.is_empty() && task.backup_counts.is_empty())
                             && state.clock().since(task.meta.entered) < Duration::from_secs(60)

@@ -211,3 +211,22 @@ fn the_reference_lists_every_value() {
         assert_eq!(Vec::from_iter(rows), Vec::from_iter(variants), "{heading}");
     }
 }
+
+#[test]
+fn a_down_node_promises_no_requests_to_a_stalled_host() {
+    let mut scene = scene(&[], "any");
+    scene.node.status.state = NodeState::Down;
+    for in_service in [true, false] {
+        scene.node.status.absence = Some(Absence {
+            hold: None,
+            in_service,
+        });
+        let found = crate::nodes::problems(&scene.node, &[], true, false, Default::default());
+        let down = found.iter().find(|found| found.code == "node-down").unwrap();
+        assert_eq!(down.reason.contains("requests"), in_service);
+        assert_eq!(
+            down.reason.ends_with("unless the whole host has stalled"),
+            in_service
+        );
+    }
+}

@@ -1,20 +1,22 @@
 //! Ends an update whose new task accepts no connection on its port.
 
+use crate::status::text::{self, Cause};
 use crate::{images, volumes};
 use shoal_api_types::labels::{COMPOSE, PROGRESS_DEADLINE};
-use shoal_node_core_host::task::routed_port::{UNREACHABLE, WAITING};
 use shoal_raft_objects::{Service, ServiceSpec, Task};
 use shoal_raft_store::State;
 
 pub(super) fn is_waiting(new: &Task) -> bool {
-    [WAITING, UNREACHABLE]
-        .iter()
-        .any(|verdict| new.status.err.starts_with(verdict))
+    matches!(
+        text::cause(&new.status.err),
+        Cause::PortAwaited | Cause::PortUnreachable
+    )
 }
 
 /// The service's own deadline overrides the node's verdict, since it may be newer than the task.
 pub(super) fn is_overdue(service: &Service, new: &Task) -> bool {
-    new.status.err.starts_with(UNREACHABLE) && !service.spec.labels.contains_key(PROGRESS_DEADLINE)
+    text::cause(&new.status.err) == Cause::PortUnreachable
+        && !service.spec.labels.contains_key(PROGRESS_DEADLINE)
 }
 
 /// Whether the previous version returns although no rollback was requested. A pause would leave the site down.

@@ -2,13 +2,11 @@
 
 use super::policy::FailureAction;
 use crate::orchestrator::Scene;
+use crate::status::text::{self, DEADLINE, FETCH};
 use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, ServiceSpec, TaskId, Time, UpdateStatus};
 use shoal_raft_store::State;
-
-const DEADLINE: &str = "the progress deadline";
-const FETCH: &str = "failure to fetch the image";
 
 /// Why an update stops.
 pub(super) enum Cause {
@@ -74,14 +72,10 @@ pub(super) fn complete(scene: &mut Scene<'_, '_>, service: &Service) {
     let status = service.update_status.get_or_insert_default();
     (status.state, status.message) = match status.state {
         // A failed task keeps its error. No task shows these causes, so they stay here.
-        UpdateState::RollbackStarted
-            if status.message.contains(DEADLINE) || status.message.contains(FETCH) =>
-        {
-            (
-                UpdateState::RollbackCompleted,
-                format!("rollback completed: {}", status.message),
-            )
-        }
+        UpdateState::RollbackStarted if text::has_own_cause(&status.message) => (
+            UpdateState::RollbackCompleted,
+            format!("rollback completed: {}", status.message),
+        ),
         UpdateState::RollbackStarted => (UpdateState::RollbackCompleted, "rollback completed".into()),
         _ => (UpdateState::Completed, "update completed".into()),
     };
