@@ -50,6 +50,7 @@ mod lost;
 mod membership;
 mod mesh;
 mod mixed_builds;
+mod mixed_builds_updating;
 mod monitoring;
 mod move_interrupted;
 mod moved;
