@@ -5,7 +5,15 @@ const containers = (node?: string[]) =>
   `/containers/json?all=1&filters=${encodeURIComponent(JSON.stringify({ "is-task": ["false"], node }))}`;
 
 /** What the first view needs, in a swarm and on a single host. */
-const PRELOAD = ["/info", "/services", "/tasks", "/nodes", containers(["all"]), containers(), "/shoal/problems"];
+const PRELOAD = [
+  "/info",
+  "/services?status=1",
+  "/tasks",
+  "/nodes",
+  containers(["all"]),
+  containers(),
+  "/shoal/problems",
+];
 
 /** The responses to PRELOAD. One that was refused, late or too large is null. */
 export type Preloaded = [

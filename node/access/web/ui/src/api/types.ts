@@ -81,6 +81,7 @@ export interface Service extends Stored {
   PreviousSpec?: ServiceSpec;
   Endpoint?: { Ports?: PortConfig[] };
   UpdateStatus?: { State?: string; StartedAt?: string; CompletedAt?: string; Message?: string; Held?: boolean };
+  ServiceStatus?: { RunningTasks: number; DesiredTasks: number; CompletedTasks: number };
   Stopped?: boolean;
   JobStatus?: { JobIteration: { Index?: number } };
 }
@@ -117,6 +118,7 @@ export interface ReplicaStatus {
 
 export interface Explanation {
   Replicas?: ReplicaStatus[];
+  Rollout?: Maybe<{ State: string; Running: number }>;
   ResolvedImage?: Maybe<ResolvedImage[]>;
   Nodes?: Maybe<NodeVerdict[]>;
   Notes?: Maybe<string[]>;
@@ -249,7 +251,6 @@ export interface SwarmNode extends Stored {
     State: string;
     Message?: string;
     Addr?: string;
-    Absence?: { InService: boolean };
   };
   ManagerStatus?: { Leader?: boolean; Reachability?: string };
 }

@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Container, Problem, Service, SwarmNode, Task, TaskSpec } from "../api/types";
+import type { Container, Explanation, Problem, Service, SwarmNode, Task, TaskSpec } from "../api/types";
 import { summarize } from "./attention";
 import { buildCluster, type Cluster, type Lists } from "./cluster";
 import { TASK_LABEL } from "./containers";
 import { total } from "./history";
 import { portLinks } from "./ports";
 import { findUsage, imageRows, isUnused, volumeRows } from "./resources";
-import { imageName, withStatuses } from "./services";
+import { imageName, isAtRest } from "./services";
 import { startOrder, subjectOf } from "./subjects";
 
 const NOW = Date.parse("2026-01-01T12:00:00Z");
@@ -16,9 +16,14 @@ const SPEC: TaskSpec = { ContainerSpec: { Image: "web:1" } };
 const at = (secondsAgo: number) => new Date(NOW - secondsAgo * 1000).toISOString();
 const stored = (ID: string, age = 3600) => ({ ID, Version: { Index: 1 }, CreatedAt: at(age), UpdatedAt: at(age) });
 
+const counts = (RunningTasks: number, DesiredTasks: number, CompletedTasks = 0) => ({
+  ServiceStatus: { RunningTasks, DesiredTasks, CompletedTasks },
+});
+
 const service = (replicas: number, more: Partial<Service> = {}, spec = SPEC, labels = {}): Service => ({
   ...stored("s"),
   Spec: { Name: "web", Labels: labels, TaskTemplate: spec, Mode: { Replicated: { Replicas: replicas } } },
+  ...counts(replicas, replicas),
   ...more,
 });
 
@@ -75,6 +80,9 @@ function health(of: Service, tasks: Task[], more: Partial<Lists> = {}): string {
   return [found?.tone, found?.label, found?.reason].filter(Boolean).join(", ");
 }
 
+const status = (TaskID: string, Code: string) => ({ TaskID, Code, Reason: "why", Remedy: "how" });
+const explained = (explanation: Explanation) => ({ explanations: new Map([["s", explanation]]) });
+
 const crashes = [task(1, "failed", 20, "task: non-zero exit (3)"), task(1, "failed", 30, "task: non-zero exit (3)")];
 
 test("trouble is what the daemon lists, also while a container runs", () => {
@@ -91,7 +99,7 @@ test("trouble is what the daemon lists, also while a container runs", () => {
     problem("container", "db", "Crash loop"),
     problem("plugin", "p", "Failed"),
   ];
-  const troubled = build({ ...lists, problems }, calm);
+  const troubled = build({ ...lists, problems, ...explained({ Replicas: [status("t1-2", "crash-loop")] }) }, calm);
   assert.deepEqual(
     troubled.instances.map(({ name, health }) => `${name} ${health.label}`),
     ["db Crash loop", "web.1 Crash loop", "web.2 Running"],
@@ -100,19 +108,49 @@ test("trouble is what the daemon lists, also while a container runs", () => {
   assert.equal(summarize(troubled, problems.slice(0, 1)).label, "The cluster needs attention.");
 });
 
-test("a service keeps its view until its tasks or the nodes change", () => {
+test("a service keeps its view until its tasks or its statuses change", () => {
   const lists = { services: [service(1)], tasks: [task(1, "running", 99)] };
   const first = build(lists);
+  const labels = (more: Partial<Lists>) =>
+    build({ ...lists, ...more }, first).instances.map(({ health }) => health.label);
   assert.equal(build(lists, first).services[0], first.services[0]);
-  assert.equal(build({ ...lists, nodes: [node("a", "down")] }, first).services[0]?.slots[0]?.health.label, "Lost");
-  assert.equal(build({ ...lists, tasks: [] }, first).services[0]?.running, 0);
+  assert.deepEqual(labels({ nodes: [node("a", "down")] }), ["Running"]);
+  assert.deepEqual(labels(explained({ Replicas: [status("t1-99", "lost")] })), ["Lost"]);
+  assert.deepEqual(labels({ tasks: [] }), []);
+});
+
+test("the counts and the verdict are the daemon's, whatever the tasks suggest", () => {
+  const [short, tasks] = [service(1, counts(0, 1)), [task(1, "running", 9)]];
+  assert.equal(build({ services: [short], tasks }).services[0]?.running, 0);
+  assert.equal(health(short, tasks), "busy, Starting");
+  assert.equal(health(short, tasks, explained({ Rollout: { State: "exited", Running: 0 } })), "idle, Exited");
+  assert.equal(health(short, [], explained({ Held: "waits for db" })), "busy, Waiting, waits for db");
+});
+
+test("a service at rest needs no explanation", () => {
+  const job = (completed: number, Index: number, labels = {}) => {
+    const base = service(0, { ...counts(0, 1, completed), JobStatus: { JobIteration: { Index } } }, SPEC, labels);
+    return { ...base, Spec: { ...base.Spec, Mode: { ReplicatedJob: { TotalCompletions: 1 } } } };
+  };
+  const cron = { "shoal.cron": "@daily" };
+  const resting = [service(2), service(0), job(1, 0), job(0, 0, cron), job(1, 3, cron)];
+  const changing = [
+    service(2, counts(1, 2)),
+    service(2, { UpdateStatus: { State: "paused" } }),
+    job(0, 0),
+    job(0, 3, cron),
+  ];
+  assert.deepEqual([...resting, ...changing].filter(isAtRest), resting);
+  assert.deepEqual(
+    [job(1, 0), job(0, 0, cron), job(0, 3, cron)].map((one) => health(one, [])),
+    ["idle, Completed", "idle, Scheduled, @daily", "busy, Running"],
+  );
 });
 
 test("a replica shows the status that the daemon has for its present task", () => {
-  const [view] = build({ services: [service(2)], tasks: [task(1, "running", 9), task(2, "running", 9)] }).services;
-  assert.ok(view);
-  const held = (TaskID: string) => ({ TaskID, Code: "held", Reason: "why", Remedy: "how" });
-  const { slots } = withStatuses(view, [held("t1-9"), held("t2-99")]);
+  const Replicas = [status("t1-9", "held"), status("t2-99", "held")];
+  const tasks = [task(1, "running", 9), task(2, "running", 9)];
+  const slots = build({ services: [service(2)], tasks, ...explained({ Replicas }) }).services[0]?.slots ?? [];
   assert.deepEqual(
     slots.map(({ health, status }) => [health.label, status?.Remedy]),
     [
@@ -126,7 +164,7 @@ test("stopped and held services, and slots that were scaled away", () => {
   assert.equal(health(service(2, { Stopped: true }), []), "idle, Stopped");
   assert.equal(health(service(1, { UpdateStatus: { State: "updating", Held: true } }), []), "busy, Waiting");
   assert.equal(health(service(0), [task(1, "shutdown", 5)]), "idle, Scaled to 0");
-  assert.equal(health(service(2), [task(1, "running", 5)]), "busy, Starting");
+  assert.equal(health(service(2, counts(1, 2)), [task(1, "running", 5)]), "busy, Starting");
 });
 
 test("a task's container is listed only while its service is unknown", () => {

@@ -1,5 +1,15 @@
 // Joins the API's lists into what the screens show. It runs once per change, so that drawing only reads.
-import type { ClusterStatus, Container, Info, NodeStatus, Problem, Service, SwarmNode, Task } from "../api/types";
+import type {
+  ClusterStatus,
+  Container,
+  Explanation,
+  Info,
+  NodeStatus,
+  Problem,
+  Service,
+  SwarmNode,
+  Task,
+} from "../api/types";
 import { buildContainer, type ContainerView, TASK_LABEL } from "./containers";
 import { capitalize, count, shortId } from "./format";
 import { groupBy, type Health, healthOf, isTrouble, sum, troubleFirst } from "./health";
@@ -72,13 +82,13 @@ export interface Lists {
   containers: Iterable<Container>;
   status?: ClusterStatus;
   problems: Problem[];
+  /** By service, for those that are not at rest. */
+  explanations?: ReadonlyMap<string, Explanation>;
   now: number;
 }
 
 export const linkTo = (workload: Workload) =>
   workload.kind === "service" ? to.service(workload.name) : to.container(workload.id);
-
-const isOutOfService = (node?: SwarmNode) => node?.Status.State === "down" && !node.Status.Absence?.InService;
 
 function nodeHealth(node: SwarmNode | undefined, [problem]: Problem[]): Health {
   if (problem) return healthOf(problem);
@@ -167,9 +177,8 @@ function cachedInstances(workload: Workload, context: Context): Instance[] {
   return instances;
 }
 
-/** The nodes' names and states are all that a service's view takes from them. */
-const nodeStates = (nodes: NodeView[]) =>
-  nodes.map(({ id, name, node }) => `${id} ${name} ${isOutOfService(node)}`).join();
+/** The nodes' names are all that a service's view takes from them. */
+const nodeNames = (nodes: NodeView[]) => nodes.map(({ id, name }) => `${id} ${name}`).join();
 
 /** `previous` is the last result. Most services are as they were then, and keep their views. */
 export function buildCluster(lists: Lists, previous?: Cluster): Cluster {
@@ -183,15 +192,15 @@ export function buildCluster(lists: Lists, previous?: Cluster): Cluster {
     now: lists.now,
     problemsOf,
     nodeName: (id) => (id ? (nodeById.get(id)?.name ?? shortId(id)) : ""),
-    isDown: (id) => isOutOfService(nodeById.get(id ?? "")?.node),
   };
   const tasks = groupBy(lists.tasks, (task) => task.ServiceID);
   const reusable =
-    previous?.problems === problems && nodeStates(previous.nodes) === nodeStates(nodes) ? previous.services : [];
+    previous?.problems === problems && nodeNames(previous.nodes) === nodeNames(nodes) ? previous.services : [];
   const views = new Map(reusable.map((view) => [view.service, view]));
   const services = Array.from(lists.services, (service) => {
     const [view, own] = [views.get(service), tasks.get(service.ID) ?? []];
-    return view && isUnchanged(view, own) ? view : buildService(service, own, context);
+    const explanation = lists.explanations?.get(service.ID);
+    return view && isUnchanged(view, own, explanation) ? view : buildService(service, own, context, explanation);
   });
   // A task's container is listed by itself only while its service is unknown.
   const containers = [...lists.containers]

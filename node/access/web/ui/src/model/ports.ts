@@ -2,6 +2,7 @@
 import type { Container, Service } from "../api/types";
 import type { Workload } from "./cluster";
 import { splitName } from "./containers";
+import { isWanted } from "./services";
 
 export interface PortLink {
   label: string;
@@ -35,7 +36,9 @@ export function portLinks(workload: Workload, addressOf: (node?: string) => stri
     workload.kind === "service"
       ? (workload.service.Endpoint?.Ports ?? []).flatMap(({ PublishedPort, TargetPort, Protocol, PublishMode }) => {
           const node =
-            PublishMode === "host" ? workload.slots.find((slot) => slot.running)?.running?.NodeID : undefined;
+            PublishMode === "host"
+              ? workload.tasks.find((task) => isWanted(task) && task.Status.State === "running")?.NodeID
+              : undefined;
           return PublishedPort ? portLink(addressOf(node), PublishedPort, TargetPort, Protocol) : [];
         })
       : (workload.container.Ports ?? []).flatMap(({ IP = "", PublicPort, PrivatePort, Type }) =>

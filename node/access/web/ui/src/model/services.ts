@@ -1,5 +1,5 @@
-// A service's slots and its progress, derived from its tasks. The daemon decides whether it has a problem.
-import type { Problem, ReplicaStatus, Service, Task, TaskSpec } from "../api/types";
+// A service as the screens show it. Its counts, its problems and the statuses of its replicas are the daemon's.
+import type { Explanation, Problem, ReplicaStatus, Service, Task, TaskSpec } from "../api/types";
 import { capitalize, shortImage } from "./format";
 import { groupBy, type Health, healthOf, type Tone } from "./health";
 
@@ -15,8 +15,6 @@ export interface Slot {
   task: Task;
   /** Newest first. */
   tasks: Task[];
-  /** The task that serves, which during an update may be an older one. */
-  running?: Task;
   health: Health;
   /** Set if the daemon has something to report. */
   status?: ReplicaStatus;
@@ -32,6 +30,8 @@ export interface ServiceView {
   service: Service;
   tasks: Task[];
   slots: Slot[];
+  /** Absent while the service is at rest. */
+  explanation?: Explanation;
   /** For a job, the completed tasks. */
   running: number;
   desired: number;
@@ -43,7 +43,6 @@ export interface Context {
   /** The problems of a node, service or container, the worst first. */
   problemsOf(id: string): Problem[];
   nodeName(id: string | undefined): string;
-  isDown(nodeId: string | undefined): boolean;
 }
 
 export const containerOf = (task: Task) => task.Status.ContainerStatus?.ContainerID;
@@ -53,111 +52,25 @@ export const isWanted = ({ DesiredState }: Task) => DesiredState !== "shutdown" 
 export const hasEnded = (task: Task) =>
   hasFailed(task) || ["complete", "shutdown", "orphaned", "remove"].includes(task.Status.State);
 
-export function taskHealth(task: Task, context: Context): Health {
-  const { State: state, Err: error } = task.Status;
+const modeOf = ({ Spec: { Mode } }: Service) =>
+  Mode.ReplicatedJob || Mode.GlobalJob ? "job" : Mode.Global ? "global" : "replicated";
+const runOf = (service: Service) => service.JobStatus?.JobIteration.Index ?? 0;
+const scheduleOf = (service: Service) => (modeOf(service) === "job" ? service.Spec.Labels?.["shoal.cron"] : undefined);
+
+/** Docker's state of one task. */
+export function taskHealth(task: Task): Health {
+  const { State: state, Err: reason } = task.Status;
   const since = changedAt(task);
-  if (hasFailed(task)) return { tone: "bad", label: capitalize(state), reason: error, since };
+  if (hasFailed(task)) return { tone: "bad", label: capitalize(state), reason, since };
   if (hasEnded(task)) return { tone: "idle", label: state === "complete" ? "Completed" : "Stopped", since };
-  if (context.isDown(task.NodeID)) return { tone: "warn", label: "Lost", reason: "its node is down", since };
-  if (!isWanted(task)) return { tone: "idle", label: "Stopping", since };
-  if (state === "running") return { tone: "ok", label: "Running", since };
-  if (error) return { tone: "warn", label: "Pending", reason: error, since };
-  if (task.DesiredState === "ready") return { tone: "busy", label: "Waiting", reason: "starts next", since };
-
-  return { tone: "busy", label: "Starting", reason: state === "starting" ? undefined : state, since };
+  if (!isWanted(task)) return { tone: "idle", label: "Stopping", reason, since };
+  return { tone: state === "running" ? "ok" : "busy", label: capitalize(state), reason, since };
 }
 
-/** A replica whose last task has failed shows its service's problem, unless it has run since before that. */
-function slotHealth(task: Task, tasks: Task[], context: Context): Health {
-  const own = taskHealth(task, context);
-  const problem = context.problemsOf(task.ServiceID).find(({ ID }) => ID.endsWith("/tasks"));
-  if (!problem || own.tone === "warn" || own.tone === "idle" || !tasks.slice(0, 2).some(hasFailed)) return own;
-  const shared = healthOf(problem);
-  return own.tone === "ok" && changedAt(task) < (shared.since ?? Infinity) ? own : shared;
-}
-
-function buildSlots(service: Service, all: Task[], context: Context): Slot[] {
-  const run = service.JobStatus?.JobIteration.Index ?? 0;
-  const current = all.filter((task) => task.DesiredState !== "remove" && (task.JobIteration?.Index ?? 0) === run);
-  const slots: Slot[] = [];
-  for (const [key, tasks] of groupBy(current, (task) => task.Slot || task.NodeID || 0)) {
-    if (tasks.length > 1) tasks.sort((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
-    const task = tasks.find(isWanted) ?? tasks[0];
-    // A slot that was scaled away, or a global service's on a drained node, has only history.
-    if (!task || !(isWanted(task) || hasFailed(task) || task.Status.State === "complete")) continue;
-    slots.push({
-      name: `${service.Spec.Name}.${typeof key === "number" ? key : context.nodeName(key)}`,
-      task,
-      tasks,
-      running: tasks.find((other) => other.Status.State === "running" && !context.isDown(other.NodeID)),
-      health: slotHealth(task, tasks, context),
-    });
-  }
-  return slots.sort((a, b) => (a.task.Slot ?? 0) - (b.task.Slot ?? 0) || (a.name < b.name ? -1 : 1));
-}
-
-function serviceHealth(view: Omit<ServiceView, "health">, { now, problemsOf }: Context): Health {
-  const [problem] = problemsOf(view.id);
-  if (problem) return healthOf(problem);
-  if (view.service.Stopped) return { tone: "idle", label: "Stopped" };
-  const { State: update, Message: message, StartedAt, CompletedAt, Held } = view.service.UpdateStatus ?? {};
-  const since = Date.parse(CompletedAt ?? StartedAt ?? "") || undefined;
-  const labels = view.service.Spec.Labels;
-  const run = view.service.JobStatus?.JobIteration.Index ?? 0;
-  const isDue = view.mode === "job" && (run > 0 || !labels?.["shoal.cron"]);
-  if (Held || (isDue && labels?.["shoal.depends-on"] && view.slots.length === 0)) {
-    return { tone: "busy", label: "Waiting", reason: message, since };
-  }
-  if (labels?.["shoal.cron"] && view.mode === "job" && view.slots.every(({ task }) => hasEnded(task))) {
-    return { tone: "idle", label: "Scheduled", reason: labels["shoal.cron"] };
-  }
-  if (update === "updating") return { tone: "busy", label: "Updating", since };
-  if (update === "rollback_started") return { tone: "busy", label: "Rolling back", reason: message, since };
-  if (view.desired === 0) return { tone: "idle", label: view.mode === "global" ? "No node fits" : "Scaled to 0" };
-  if (view.mode === "job") {
-    return view.running < view.desired ? { tone: "busy", label: "Running" } : { tone: "idle", label: "Completed" };
-  }
-  if (view.running < view.desired) {
-    const finished =
-      view.slots.length >= view.desired && view.slots.every((slot) => slot.running || hasEnded(slot.task));
-    return finished ? { tone: "idle", label: "Exited" } : { tone: "busy", label: "Starting" };
-  }
-  if (update === "rollback_completed" && since && now - since < ROLLBACK_NOTICE_MS) {
-    return { tone: "ok", label: "Rolled back", since };
-  }
-  return { tone: "ok", label: "Running" };
-}
-
-/** The image of a service or of one of its tasks. A stack runs a built image by its id, and has its name in a label. */
-export function imageName({ Spec, PreviousSpec }: Service, task = Spec.TaskTemplate): string {
-  const image = task.ContainerSpec?.Image ?? "";
-  const deployed = [Spec, PreviousSpec].find((spec) => spec?.TaskTemplate.ContainerSpec?.Image === image);
-  return shortImage(image, deployed?.Labels?.[IMAGE_LABEL]);
-}
-
-export function buildService(service: Service, tasks: Task[], context: Context): ServiceView {
-  const { Name, Labels, Mode } = service.Spec;
-  const mode = Mode.ReplicatedJob || Mode.GlobalJob ? "job" : Mode.Global ? "global" : "replicated";
-  const slots = buildSlots(service, tasks, context);
-  const view: Omit<ServiceView, "health"> = {
-    kind: "service",
-    id: service.ID,
-    name: Name,
-    stack: Labels?.[STACK_LABEL] ?? "",
-    image: imageName(service),
-    mode,
-    service,
-    tasks,
-    slots,
-    running: slots.filter((slot) => (mode === "job" ? slot.task.Status.State === "complete" : slot.running)).length,
-    desired: service.Stopped ? 0 : (Mode.Replicated?.Replicas ?? Mode.ReplicatedJob?.TotalCompletions ?? slots.length),
-  };
-  return { ...view, health: serviceHealth(view, context) };
-}
-
-/** The codes that a task alone does not show, or that have a remedy. */
+/** The codes that Docker's state of the task does not show. */
 const CODES: Record<string, [Tone, string]> = {
   pending: ["warn", "Pending"],
+  queued: ["busy", "Waiting"],
   "data-missing": ["bad", "Data missing"],
   "slow-start": ["warn", "Slow to start"],
   "port-unreachable": ["bad", "Port unreachable"],
@@ -171,23 +84,99 @@ const CODES: Record<string, [Tone, string]> = {
   "update-waiting": ["busy", "Update waits"],
 };
 
-/** Shows each replica as the daemon's `explain` judges it. A status of an earlier task is ignored. */
-export function withStatuses(view: ServiceView, statuses: ReplicaStatus[] = []): ServiceView {
-  const byTask = new Map(statuses.map((status) => [status.TaskID, status]));
-  const slots = view.slots.map((slot) => {
-    const status = byTask.get(slot.task.ID);
+function buildSlots(service: Service, all: Task[], context: Context, explanation?: Explanation): Slot[] {
+  const statuses = new Map(explanation?.Replicas?.map((status) => [status.TaskID, status]));
+  const run = runOf(service);
+  const current = all.filter((task) => task.DesiredState !== "remove" && (task.JobIteration?.Index ?? 0) === run);
+  const slots: Slot[] = [];
+  for (const [key, tasks] of groupBy(current, (task) => task.Slot || task.NodeID || 0)) {
+    if (tasks.length > 1) tasks.sort((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
+    const task = tasks.find(isWanted) ?? tasks[0];
+    const status = task && statuses.get(task.ID);
+    // A slot that was scaled away, or a global service's on a drained node, has only history.
+    if (!task || !(status || isWanted(task) || hasFailed(task) || task.Status.State === "complete")) continue;
+    const name = `${service.Spec.Name}.${typeof key === "number" ? key : context.nodeName(key)}`;
     const shown = status && CODES[status.Code];
-    if (!status || !shown) return slot;
-    const [tone, label] = shown;
-    return { ...slot, status, health: { tone, label, reason: status.Reason, since: slot.health.since } };
-  });
-  return { ...view, slots };
+    const health = shown
+      ? { tone: shown[0], label: shown[1], reason: status.Reason, since: changedAt(task) }
+      : taskHealth(task);
+    slots.push({ name, task, tasks, health, status: shown && status });
+  }
+  return slots.sort((a, b) => (a.task.Slot ?? 0) - (b.task.Slot ?? 0) || (a.name < b.name ? -1 : 1));
 }
 
-/** Whether a view still holds: it has the same tasks, and no state that changes with time alone. */
-export function isUnchanged(view: ServiceView, tasks: Task[]): boolean {
+/** The figures of `service ls`. */
+function countsOf(service: Service): { running: number; desired: number } {
+  const { RunningTasks = 0, DesiredTasks = 0, CompletedTasks = 0 } = service.ServiceStatus ?? {};
+  if (modeOf(service) !== "job") return { running: RunningTasks, desired: DesiredTasks };
+  const total = service.Spec.Mode.ReplicatedJob?.TotalCompletions ?? DesiredTasks + CompletedTasks;
+  return { running: CompletedTasks, desired: service.Stopped ? 0 : total };
+}
+
+/** Whether the list of services says all about it, so that the daemon need not explain it. */
+export function isAtRest(service: Service): boolean {
+  const { running, desired } = countsOf(service);
+  if (service.Stopped) return true;
+  if (modeOf(service) !== "job") return running === desired && !isRollingOut({ service });
+  return running >= Math.max(desired, 1) || (scheduleOf(service) !== undefined && runOf(service) === 0);
+}
+
+function serviceHealth(view: Omit<ServiceView, "health">, { now, problemsOf }: Context): Health {
+  const { service, explanation, mode } = view;
+  const [problem] = problemsOf(view.id);
+  if (problem) return healthOf(problem);
+  if (service.Stopped) return { tone: "idle", label: "Stopped" };
+  const { State: update, Message: message, StartedAt, CompletedAt, Held } = service.UpdateStatus ?? {};
+  const since = Date.parse(CompletedAt ?? StartedAt ?? "") || undefined;
+  const [schedule, isIdle] = [scheduleOf(service), isAtRest(service)];
+  if (schedule && isIdle) return { tone: "idle", label: "Scheduled", reason: schedule };
+  if (Held || explanation?.Held) return { tone: "busy", label: "Waiting", reason: explanation?.Held || message, since };
+  if (update === "updating") return { tone: "busy", label: "Updating", since };
+  if (update === "rollback_started") return { tone: "busy", label: "Rolling back", reason: message, since };
+  if (view.desired === 0) return { tone: "idle", label: mode === "global" ? "No node fits" : "Scaled to 0" };
+  if (mode === "job") return isIdle ? { tone: "idle", label: "Completed" } : { tone: "busy", label: "Running" };
+  if (explanation?.Rollout?.State === "exited") return { tone: "idle", label: "Exited" };
+  if (view.running < view.desired) return { tone: "busy", label: "Starting" };
+  if (update === "rollback_completed" && since && now - since < ROLLBACK_NOTICE_MS) {
+    return { tone: "ok", label: "Rolled back", since };
+  }
+  return { tone: "ok", label: "Running" };
+}
+
+/** The image of a service or of one of its tasks. A stack runs a built image by its id, and has its name in a label. */
+export function imageName({ Spec, PreviousSpec }: Service, task = Spec.TaskTemplate): string {
+  const image = task.ContainerSpec?.Image ?? "";
+  const deployed = [Spec, PreviousSpec].find((spec) => spec?.TaskTemplate.ContainerSpec?.Image === image);
+  return shortImage(image, deployed?.Labels?.[IMAGE_LABEL]);
+}
+
+export function buildService(
+  service: Service,
+  tasks: Task[],
+  context: Context,
+  explanation?: Explanation,
+): ServiceView {
+  const view: Omit<ServiceView, "health"> = {
+    kind: "service",
+    id: service.ID,
+    name: service.Spec.Name,
+    stack: service.Spec.Labels?.[STACK_LABEL] ?? "",
+    image: imageName(service),
+    mode: modeOf(service),
+    service,
+    tasks,
+    slots: buildSlots(service, tasks, context, explanation),
+    explanation,
+    ...countsOf(service),
+  };
+  return { ...view, health: serviceHealth(view, context) };
+}
+
+/** Whether a view still holds: it has the same tasks and statuses, and no state that changes with time alone. */
+export function isUnchanged(view: ServiceView, tasks: Task[], explanation?: Explanation): boolean {
   return (
     view.health.label !== "Rolled back" &&
+    view.explanation === explanation &&
     view.tasks.length === tasks.length &&
     view.tasks.every((task, index) => task === tasks[index])
   );
@@ -210,7 +199,8 @@ export const sameVersion = (a: TaskSpec, b: TaskSpec) => fingerprint(a) === fing
 export const isCurrent = (view: ServiceView, task: Task) => sameVersion(task.Spec, view.service.Spec.TaskTemplate);
 
 /** Whether an update or rollback is running or paused. */
-export const isRollingOut = ({ service }: ServiceView) => !/completed$|^$/.test(service.UpdateStatus?.State ?? "");
+export const isRollingOut = ({ service }: { service: Service }) =>
+  !/completed$|^$/.test(service.UpdateStatus?.State ?? "");
 
 export const isPaused = ({ service }: ServiceView) => service.UpdateStatus?.State?.endsWith("paused") ?? false;
 

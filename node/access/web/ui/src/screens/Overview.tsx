@@ -13,7 +13,7 @@ import { bytes, capitalize, count, cpuPercent, rate } from "../model/format";
 import { type Health, healthOf, sum } from "../model/health";
 import { latest, type Metric, span, total } from "../model/history";
 import { href, to } from "../model/routes";
-import { isCurrent, type ServiceView } from "../model/services";
+import type { ServiceView } from "../model/services";
 import { cluster, inSwarm, quorumLost, settled } from "../state/cluster";
 import { problemReport, problems } from "../state/problems";
 import { useRecentHistory } from "../state/query";
@@ -154,7 +154,7 @@ function Changing({ services }: { services: ServiceView[] }) {
     <Card title="In progress">
       <ul class="rows">
         {shown.map((view) => {
-          const done = view.slots.filter(({ running }) => running && isCurrent(view, running)).length;
+          const done = view.explanation?.Rollout?.Running ?? view.running;
           return (
             <li key={view.id}>
               <a class="summary" href={linkTo(view)} data-row>

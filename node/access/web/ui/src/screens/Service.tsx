@@ -13,7 +13,7 @@ import { type Column, Table } from "../components/Table";
 import { Urls } from "../components/Urls";
 import { bytes, capitalize, count, cpus, shortId } from "../model/format";
 import { to } from "../model/routes";
-import { deployTimes, isRollingOut, type ServiceView, withStatuses } from "../model/services";
+import { buildService, deployTimes, isRollingOut, type ServiceView } from "../model/services";
 import { cluster } from "../state/cluster";
 import { type Query, useHistory, useQuery } from "../state/query";
 import { stackCrumbs } from "./Stacks";
@@ -124,10 +124,10 @@ function ServicePage({ view }: { view: ServiceView }) {
     { service: id, points: view.desired > 100 ? 60 : 360 },
     view.desired > 100 ? 30_000 : 10_000,
   );
-  const judged = withStatuses(view, Replicas);
+  const judged = buildService(service, view.tasks, cluster.value.context, explanation.data ?? view.explanation);
   const limits = service.Spec.TaskTemplate.Resources?.Limits;
   const isWaiting =
-    view.slots.some((slot) => slot.health.label === "Pending") ||
+    judged.slots.some(({ status }) => status?.Code === "pending" || status?.Code === "data-missing") ||
     (view.mode === "global" && view.desired === 0 && !service.Stopped);
 
   const subtitle = (

@@ -8,6 +8,7 @@ import type { ClusterStatus, Container, EngineEvent, Info, Service, SwarmNode, T
 import { buildCluster, type Cluster } from "../model/cluster";
 import { TASK_LABEL } from "../model/containers";
 import { everyVisible, now, serverTime, setServerTime } from "./clock";
+import { followExplanations } from "./explanations";
 import { type Changes, LiveList, sleep } from "./list";
 import { expectProblemChanges, pollProblems, problemReport, problems } from "./problems";
 import { session } from "./session";
@@ -39,10 +40,13 @@ export const missingFromList = signal<string[]>([]);
 /** The filter for every node's objects. A single host refuses it. */
 export const allNodes = () => (inSwarm.value ? ["all"] : undefined);
 
-function swarmList<T extends { ID: string }>(path: string) {
+function swarmList<T extends { ID: string }>(path: string, query = {}) {
   const read = async (changes?: Changes) => {
     if (!inSwarm.value) return [];
-    const response = await request("GET", withQuery(path, { filters: changes && { id: changes.map(([id]) => id) } }));
+    const response = await request(
+      "GET",
+      withQuery(path, { ...query, filters: changes && { id: changes.map(([id]) => id) } }),
+    );
     return parseExact<T[]>(await response.text());
   };
   return new LiveList<T>((item) => item.ID, read);
@@ -62,7 +66,7 @@ async function readContainers(changes?: Changes): Promise<Container[]> {
   return response.json();
 }
 
-export const services = swarmList<Service>("/services");
+export const services = swarmList<Service>("/services", { status: 1 });
 export const tasks = swarmList<Task>("/tasks");
 export const nodes = swarmList<SwarmNode>("/nodes");
 export const containers = new LiveList<Container>((container) => container.Id, readContainers);
@@ -81,6 +85,7 @@ export const settled = computed(
     (inSwarm.value ? [services, tasks, nodes] : [containers]).every((list) => list.items.value || list.failure.value),
 );
 
+const explanations = followExplanations(services.items);
 let previous: Cluster | undefined;
 
 export const cluster = computed(() => {
@@ -94,6 +99,7 @@ export const cluster = computed(() => {
       containers: containers.items.value?.values() ?? [],
       status: status.value,
       problems: problems.value,
+      explanations: explanations.value,
       now: now.value,
     },
     previous,
@@ -152,12 +158,14 @@ function handle(event: EngineEvent) {
   if (event.Type === "service") services.refresh(id);
   else if (event.Type === "task") {
     tasks.refresh(id);
-    // A service gets its ports and addresses with its tasks, and has no event for that.
-    if (event.Action === "create" && attributes?.["service.id"]) services.refresh(attributes["service.id"]);
+    // A service's counts, ports and addresses change with its tasks, and it has no event for that.
+    if (attributes?.["service.id"]) services.refresh(attributes["service.id"]);
   } else if (event.Type === "container" && (quorumLost.value || !attributes?.[TASK_LABEL]))
     containers.refresh(id, attributes?.["node.id"]);
   else if (event.Type === "node") {
     nodes.refresh(id);
+    // Tasks count as running only while their node is in service.
+    for (const task of tasks.items.value?.values() ?? []) if (task.NodeID === id) services.refresh(task.ServiceID);
     readStatusSoon();
   }
   for (const listener of listeners) listener(event);

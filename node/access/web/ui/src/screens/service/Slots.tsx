@@ -63,7 +63,7 @@ function Tasks({ view, slot }: { view: ServiceView; slot: Slot }) {
   return (
     <ol class="tasks">
       {slot.tasks.slice(0, 20).map((task) => {
-        const health = taskHealth(task, context);
+        const health = taskHealth(task);
         const container = containerOf(task);
         const exit = hasEnded(task) && container ? `exit code ${task.Status.ContainerStatus?.ExitCode ?? 0}` : "";
         return (
