@@ -6,6 +6,7 @@ mod conditions;
 mod data_path;
 mod full_disk;
 mod lookups;
+mod lost_replicas;
 mod node_fault;
 mod processes;
 mod returning;

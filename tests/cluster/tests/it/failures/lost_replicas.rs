@@ -1,0 +1,71 @@
+//! Whether the replicas of a lost node start elsewhere.
+
+use crate::across_nodes::{ok, words};
+use crate::mesh::LIMIT;
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::eventually;
+use std::time::Duration;
+
+/// Creates the service `web` on the last host, and leaves it free to run on the others.
+fn create_on_last_host(c: &Cluster, replicas: usize, options: &str) {
+    let set_others = |availability: &str| {
+        for number in 1..c.hosts.len() {
+            let line = format!("node update --availability {availability} host{number}");
+            ok(&c.hosts[0], &line);
+        }
+    };
+    set_others("pause");
+    c.sleepers(0, "web", replicas, &words(options));
+    set_others("active");
+}
+
+fn unplug_worker(c: &Cluster) {
+    c.world.set_link(&c.hosts[1], false);
+    eventually("the worker is down", LIMIT, || {
+        (ok(&c.hosts[0], "node inspect -f {{.Status.State}} host2") == "down").then_some(())
+    });
+}
+
+#[test]
+#[ignore = "the simulation covers it in the fast tier"]
+fn an_only_replica_starts_when_two_of_three_hosts_return() {
+    let mut c = Cluster::form(3, 0);
+    create_on_last_host(&c, 1, "--restart-condition any");
+    c.hosts.iter_mut().for_each(|host| host.crash());
+    c.hosts[..2].iter_mut().for_each(|host| host.start());
+    // The hold lasts two minutes.
+    eventually("a host runs the replica", Duration::from_secs(45), || {
+        (c.pids(0).len() + c.pids(1).len() == 1).then_some(())
+    });
+}
+
+#[test]
+#[ignore = "the simulation covers it in the fast tier"]
+fn a_replica_that_may_not_restart_runs_once() {
+    let c = Cluster::form(1, 1);
+    create_on_last_host(&c, 1, "--restart-condition none");
+    let before = c.pids(1);
+    unplug_worker(&c);
+    std::thread::sleep(Duration::from_secs(8));
+    assert!(c.pids(0).is_empty(), "the replica runs a second time");
+    c.world.set_link(&c.hosts[1], true);
+    c.await_ready(2);
+    c.await_running(0, "web", 1, LIMIT);
+    assert_eq!((c.tasks(0, "web").len(), c.pids(1)), (1, before));
+}
+
+#[test]
+#[ignore = "the simulation covers it in the fast tier"]
+fn replacements_get_the_addresses_of_a_drained_node() {
+    let c = Cluster::form(1, 1);
+    ok(
+        &c.hosts[0],
+        "network create -d overlay --subnet 10.99.0.0/28 small",
+    );
+    create_on_last_host(&c, 9, "--network small");
+    unplug_worker(&c);
+    ok(&c.hosts[0], "node update --availability drain host2");
+    eventually("the manager runs all replicas", 2 * LIMIT, || {
+        (c.pids(0).len() == 9).then_some(())
+    });
+}
