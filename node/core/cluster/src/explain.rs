@@ -3,8 +3,7 @@
 //! The answer comes from the scheduler's own filters, asked over the present state. Nothing of it is stored.
 
 use crate::orchestrator::{self, Slot, cron, depends, growth, rebalance, runs};
-use crate::scheduler::filter::Pipeline;
-use crate::scheduler::load_of;
+use crate::scheduler::{fit, load_of};
 use crate::secret_versions::{Versioned, successor};
 use crate::status::{Replica, describe, replica_name, update_wait};
 use crate::volumes::{self, Affinity, Binding};
@@ -112,7 +111,6 @@ fn bindings(state: &State, slots: &[Slot]) -> Vec<Binding> {
 
 fn verdicts(state: &State, service: &Service, bindings: &[Binding]) -> Vec<NodeVerdict> {
     let next = task::prototype(state, service);
-    let pipeline = Pipeline::new(&next);
     let verdicts = state.nodes().iter().map(|node| {
         let (has, load) = (&node.description, load_of(state, &node.id));
         let elsewhere = bindings
@@ -124,8 +122,8 @@ fn verdicts(state: &State, service: &Service, bindings: &[Binding]) -> Vec<NodeV
             tasks: load.of_service(&service.id),
             unreserved_nano_cpus: has.nano_cpus.saturating_sub(load.claimed.nano_cpus).max(0),
             unreserved_memory_bytes: has.memory_bytes.saturating_sub(load.claimed.memory_bytes).max(0),
-            reasons: pipeline
-                .reasons(node, &load)
+            reasons: fit::objections(&next, node, &load)
+                .into_iter()
                 .chain(elsewhere.map(Binding::to_string))
                 .collect(),
         }

@@ -67,6 +67,9 @@ pub(crate) fn version_of(service: &Service, model: &Task) -> Service {
     old.spec_version = model.spec_version;
     old.image.clone_from(&model.image);
     old.endpoint.ports.clone_from(&model.ports);
+    old.endpoint.spec.ports.clone_from(&model.ports);
+    old.endpoint.err.clear();
+    old.spec.endpoint_spec = Some(old.endpoint.spec.clone());
     old.update_status = None;
     old
 }

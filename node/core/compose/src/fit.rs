@@ -6,7 +6,8 @@ use shoal_api_types::swarm::{self as api, ModeKind};
 use shoal_node_core_cluster::constraint;
 use shoal_node_core_cluster::scheduler::Load;
 use shoal_node_core_cluster::scheduler::filter::resources::Claim;
-use shoal_node_core_cluster::scheduler::filter::{Pipeline, allow_list, platform};
+use shoal_node_core_cluster::scheduler::filter::{allow_list, platform};
+use shoal_node_core_cluster::scheduler::fit::objections;
 use shoal_raft_objects::{Node, Task, TaskState};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,10 +65,11 @@ pub fn check(plan: &Plan<'_>, nodes: &[api::Node], tasks: &[api::Task]) -> Findi
         let key = format!("services.{}", step.service.key);
         let ports = step.spec.endpoint_spec.clone().unwrap_or_default().ports;
         let task = running(&step.spec.name, &step.spec.task_template, &ports);
-        let mut pipeline = Pipeline::new(&task);
-        let (placed, wanted) = place(step, &task, &mut pipeline, &mut fleet);
+        let (placed, wanted) = place(step, &task, &mut fleet);
         if placed < wanted {
-            let reasons = by_reason(&fleet, |node, load| pipeline.reasons(node, load).next());
+            let reasons = by_reason(&fleet, |node, load| {
+                objections(&task, node, load).into_iter().next()
+            });
             // A node that is down must not block a new image.
             let kind = if changes_needs(step) {
                 &mut findings.refusals
@@ -107,7 +109,7 @@ fn changes_needs(step: &Step<'_>) -> bool {
 }
 
 /// Spreads the service's tasks. Returns how many found a node, and how many need one.
-fn place(step: &Step<'_>, task: &Task, pipeline: &mut Pipeline, fleet: &mut Fleet<'_>) -> (u64, u64) {
+fn place(step: &Step<'_>, task: &Task, fleet: &mut Fleet<'_>) -> (u64, u64) {
     let qualifies = |node: &Node| {
         node.is_schedulable()
             && constraint::satisfies(node, &task.spec)
@@ -125,7 +127,7 @@ fn place(step: &Step<'_>, task: &Task, pipeline: &mut Pipeline, fleet: &mut Flee
     let mut placed = 0;
     for _ in 0..rounds {
         open.retain_mut(|(node, load)| {
-            let fits = placed < wanted && pipeline.admits(node, load);
+            let fits = placed < wanted && objections(task, node, load).is_empty();
             placed += u64::from(fits);
             if fits && !step.spec.mode.is_job() {
                 load.add(task);

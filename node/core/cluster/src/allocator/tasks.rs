@@ -3,11 +3,13 @@
 use super::addresses::Pools;
 use super::services::{joins_ingress, named, networks, of_nodes};
 use crate::draft::Draft;
+use crate::orchestrator::is_dirty;
 use crate::step::earliest;
-use crate::task::{PENDING, is_wanted};
+use crate::task::{PENDING, is_wanted, version_of};
 use shoal_raft_objects::{AttachedContainer, Attachment, Service, ServiceId, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a user's container waits for the nodes' first reports to a new leader, which may free its address.
@@ -18,11 +20,19 @@ pub(crate) fn needs_addresses(service: &Service) -> bool {
     joins_ingress(&service.spec) || named(&service.spec).next().is_some()
 }
 
+/// The task's service, in the version that the task runs. If a network of that version was removed, the present ones apply.
+fn service_of(state: &State, task: &Task) -> Option<Arc<Service>> {
+    let service = state.service(&task.service_id)?;
+    let own = is_dirty(service, task, None).then(|| version_of(service, task));
+    let own = own.filter(|own| networks(state, own).is_ok());
+    Some(own.map_or_else(|| service.clone(), Arc::new))
+}
+
 /// Whether `new` got no addresses, and `old` has one on each of its networks.
 pub(crate) fn needs_addresses_of(state: &State, new: &Task, old: &Task) -> bool {
-    let service = state.service(&new.service_id);
+    let service = service_of(state, new);
     let service = service.filter(|service| !new.status.err.is_empty() && service.endpoint.err.is_empty());
-    let wanted = service.and_then(|service| networks(state, service).ok());
+    let wanted = service.and_then(|service| networks(state, &service).ok());
     wanted.is_some_and(|wanted| {
         wanted
             .iter()
@@ -41,8 +51,8 @@ pub(crate) fn attach(
         .changed_tasks()
         .filter(|t| t.status.state == TaskState::New && !waiting.contains(&t.id));
     let ids: Vec<TaskId> = waiting.iter().chain(new.map(|t| &t.id)).cloned().collect();
-    // Searching a full subnet is slow, and ends the same for every task of a service.
-    let mut failed: BTreeMap<ServiceId, String> = BTreeMap::new();
+    // Searching a full subnet is slow, and ends the same for every task of a version.
+    let mut failed: BTreeMap<(ServiceId, u64), String> = BTreeMap::new();
     let mut wake_at = None;
     for id in ids {
         let Some(task) = draft.state().task(&id).cloned() else {
@@ -51,7 +61,8 @@ pub(crate) fn attach(
         if task.status.state != TaskState::New || !is_wanted(&task) {
             continue;
         }
-        let known = failed.get(&task.service_id);
+        let version = (task.service_id.clone(), task.spec_version);
+        let known = failed.get(&version);
         // The tasks of a removed service are about to be removed too.
         let removed = task.attached.is_none() && draft.state().service(&task.service_id).is_none();
         if removed || known == Some(&task.status.err) {
@@ -66,7 +77,7 @@ pub(crate) fn attach(
             None => match known {
                 Some(error) => Err(error.clone()),
                 None => attachments(draft.state(), pools, &task)
-                    .inspect_err(|error| drop(failed.insert(task.service_id.clone(), error.clone()))),
+                    .inspect_err(|error| drop(failed.insert(version, error.clone()))),
             },
         };
         let until = task.meta.changed.after(FIRST_REPORTS_TIMEOUT);
@@ -79,9 +90,9 @@ pub(crate) fn attach(
                 task.status.err.clear();
             }
             Ok(attachments) => {
-                let service = draft.state().service(&task.service_id);
+                let service = service_of(draft.state(), &task);
                 task.node_networks =
-                    service.map_or_else(Vec::new, |service| of_nodes(draft.state(), service));
+                    service.map_or_else(Vec::new, |service| of_nodes(draft.state(), &service));
                 task.networks = attachments;
                 task.status.state = TaskState::Pending;
                 task.status.message = PENDING.into();
@@ -102,15 +113,13 @@ pub(crate) fn attach(
 }
 
 fn attachments(state: &State, pools: &mut Pools<'_>, task: &Task) -> Result<Vec<Attachment>, String> {
-    let service = state
-        .service(&task.service_id)
-        .ok_or("the service was removed before its task had an address")?;
+    let service = service_of(state, task).ok_or("the service was removed before its task had an address")?;
     // A service that did not get its own addresses cannot be reached as it should.
     if !service.endpoint.err.is_empty() {
         return Err(service.endpoint.err.clone());
     }
     let mut attachments: Vec<Attachment> = Vec::new();
-    for (network, aliases) in networks(state, service)? {
+    for (network, aliases) in networks(state, &service)? {
         match super::fixed::take(state, pools, task, &network) {
             Ok(attachment) => attachments.push(Attachment {
                 aliases,
@@ -165,8 +174,10 @@ mod tests {
     use crate::{Memory, step};
     use serde_json::json;
     use shoal_raft_objects::network::OVERLAY;
+    use shoal_raft_objects::service::UpdateState;
     use shoal_raft_objects::{
-        IdSource, NetworkSpec, Node, NodeState, Proposal, Service, TaskState, TaskStatus, Time, Write,
+        IdSource, NetworkSpec, Node, NodeState, Proposal, Service, TaskState, TaskStatus, Time, UpdateStatus,
+        Write,
     };
     use shoal_raft_store::{Outcome, State, snapshot};
 
@@ -261,6 +272,66 @@ mod tests {
             assert_eq!(task.networks[0].address.to_string(), "10.0.0.2");
             assert_eq!(task.networks[0].mac, old.networks[0].mac);
             assert_eq!(fixed::yields(&leader.0, task, &"net".into()), task.id == old.id);
+        }
+    }
+
+    #[test]
+    fn a_task_that_restarts_with_its_own_version_keeps_its_networks() {
+        let spec = |network: &str, ports| {
+            let template = json!({"ContainerSpec": {"Image": "web"}, "Networks": [{"Target": network}]});
+            let spec = json!({"Name": "s", "TaskTemplate": template, "EndpointSpec": {"Ports": ports}});
+            serde_json::from_value(spec).unwrap()
+        };
+        // There is no ingress network, so the second update cannot get its addresses.
+        for update in [spec("other", json!([])), spec("net", json!([{"TargetPort": 80}]))] {
+            let mut leader = Leader(State::default(), Memory::new(Time::ZERO), Counter(0));
+            for (name, subnet) in [("net", "10.0.0.0/24"), ("other", "10.0.1.0/24")] {
+                let mut spec = NetworkSpec {
+                    driver: OVERLAY.into(),
+                    ..NetworkSpec::default()
+                };
+                spec.annotations.name = name.into();
+                let subnet = SubnetRequest {
+                    subnet: subnet.into(),
+                    ..SubnetRequest::default()
+                };
+                let network = networks::network(&leader.0, name.into(), spec, &[subnet]).unwrap();
+                leader.write(vec![Write::Create(network.into())]);
+            }
+            let mut node = Node {
+                id: "n".into(),
+                ..Node::default()
+            };
+            node.status.state = NodeState::Ready;
+            let service = Service {
+                id: "s".into(),
+                spec: spec("net", json!([])),
+                ..Service::default()
+            };
+            leader.write([node.into(), service.into()].map(Write::Create).into());
+
+            let old = leader.0.tasks().iter().next().unwrap().clone();
+            let mut service = Service::clone(leader.0.service(&old.service_id).unwrap());
+            (service.spec, service.spec_version) = (update, old.spec_version + 1);
+            service.update_status = Some(UpdateStatus {
+                state: UpdateState::Paused,
+                slots: 1,
+                ..UpdateStatus::default()
+            });
+            let (touched, object) = (service.meta.touched, service.into());
+            let status = TaskStatus {
+                state: TaskState::Failed,
+                ..TaskStatus::default()
+            };
+            let task = old.id.clone();
+            leader.write(vec![
+                Write::Update { object, touched },
+                Write::Status { task, status },
+            ]);
+
+            let new = leader.0.tasks().iter().find(|task| task.id != old.id).unwrap();
+            let networks: Vec<_> = new.networks.iter().map(|on| on.network.as_str()).collect();
+            assert_eq!((new.spec_version, networks), (old.spec_version, vec!["net"]));
         }
     }
 

@@ -6,7 +6,7 @@
 use super::all;
 use super::plan::takes;
 use crate::draft::Draft;
-use crate::replacement::shut_down;
+use crate::replacement::{version, withdraw};
 use crate::task::{self, by_age, ended_by_itself, is_assigned, is_desired, is_wanted, occupies};
 use crate::volumes::{self, Affinity};
 use shoal_api_types::labels::ServiceOptions;
@@ -107,12 +107,21 @@ pub(super) fn bring_back(draft: &mut Draft<'_>, moving: &ReplicaMove, ids: &mut 
             .filter(|task| task.desired < TaskState::Remove && task.job_iteration.is_none())
             .partition(|task| is_assigned(task) && task.node_id == moving.target);
         let last = lost.iter().max_by(|a, b| by_age(a, b));
-        if last.is_some_and(|last| !ended_by_itself(last)) && !others.iter().any(|task| is_wanted(task)) {
-            let new = task::new(&service, companion.slot, NodeId::default(), draft.wall, ids);
+        if let Some(last) = last.filter(|last| !ended_by_itself(last))
+            && !others.iter().any(|task| is_wanted(task))
+        {
+            let own = version::after(draft.state(), &service, last);
+            let new = task::new(
+                own.as_ref().unwrap_or(&service),
+                last.slot,
+                NodeId::default(),
+                draft.wall,
+                ids,
+            );
             draft.create_task(new);
         }
         for task in &lost {
-            shut_down(draft, task, TaskState::Remove, StopReason::Moved);
+            withdraw(draft, task, StopReason::Moved);
         }
     }
 }

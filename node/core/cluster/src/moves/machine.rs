@@ -3,13 +3,14 @@
 use super::replica::{Replica, members};
 use super::{companions, handover, target};
 use crate::draft::Draft;
-use crate::replacement::order::hold_back;
-use crate::replacement::shut_down;
+use crate::orchestrator::Slot;
+use crate::replacement::{confirm, request, version, withdraw};
 use crate::scheduler::load_of;
 use crate::step::earliest;
 use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies};
 use shoal_raft_objects::MovePhase::{self, *};
-use shoal_raft_objects::{IdSource, MoveOutcome, NodeId, ReplicaMove, StopReason, Task, TaskState, Time};
+use shoal_raft_objects::StopReason::Moved;
+use shoal_raft_objects::{IdSource, MoveOutcome, NodeId, ReplicaMove, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,30 +58,37 @@ pub(crate) fn advance(view: &State, draft: &mut Draft<'_>, ids: &mut dyn IdSourc
 }
 
 fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica, ids: &mut dyn IdSource) {
+    let others = Slot {
+        number: moving.slot,
+        node: NodeId::default(),
+        tasks: replica.others.clone(),
+    };
     let mut create = |draft: &mut Draft<'_>, is_standby: bool| {
         let Some(service) = draft.state().service(&moving.service) else {
             return;
         };
-        let mut new = task::new(service, moving.slot, NodeId::default(), draft.wall, ids);
-        hold_back(draft.state(), &mut new);
+        let own = version::after_failed_move(service, &replica.others).filter(|_| !is_standby);
+        let mut new = task::new(
+            own.as_ref().unwrap_or(service),
+            moving.slot,
+            NodeId::default(),
+            draft.wall,
+            ids,
+        );
         if is_standby {
             (new.node_id, new.move_id, new.desired) =
                 (moving.target.clone(), moving.id.clone(), TaskState::Ready);
-        } else if let Some(last) = replica.others.iter().max_by(|a, b| task::by_age(a, b)) {
-            // An update that came meanwhile is left to the updater, which monitors it and waits for dependencies.
-            (new.spec, new.spec_version) = (last.spec.clone(), last.spec_version);
-            (new.image, new.ports) = (last.image.clone(), last.ports.clone());
         }
-        draft.create_task(new);
+        request(draft, &others, new, Moved);
     };
     match moving.phase {
         Fetching if replica.standby().is_none() => create(draft, true),
         Stopping => {
-            replica
-                .wanted_others()
-                .for_each(|task| shut_down(draft, task, TaskState::Shutdown, StopReason::Moved));
+            if let Some(standby) = replica.standby() {
+                confirm(draft, &others, &standby.id, Moved);
+            }
             if let Some(standby) = replica.overtaken_standby() {
-                shut_down(draft, standby, TaskState::Remove, StopReason::Moved);
+                withdraw(draft, standby, Moved);
                 create(draft, true);
             }
         }
@@ -92,7 +100,7 @@ fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica,
                 false => task.node_id.is_empty(),
             };
             for task in replica.others.iter().filter(is_stray).collect::<Vec<_>>() {
-                shut_down(draft, task, TaskState::Remove, StopReason::Moved);
+                withdraw(draft, task, Moved);
             }
         }
         // Whatever the restart policy says, since the task did not end by itself.
@@ -100,7 +108,7 @@ fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica,
         Discarding => replica
             .standbys
             .iter()
-            .for_each(|task| shut_down(draft, task, TaskState::Remove, StopReason::Moved)),
+            .for_each(|task| withdraw(draft, task, Moved)),
         _ => {}
     }
 }
@@ -225,7 +233,9 @@ impl Machine<'_> {
         let mut others = self.replica.others.iter();
         let may_run = others.any(|task| is_wanted(task) || is_on_source(task))
             || companions::may_write(self.view, self.moving);
-        if self.moving.phase == Syncing || may_run {
+        // Without a standby the replica is not stopped, and the move times out.
+        let can_switch = !self.is_led() || self.replica.standby().is_some();
+        if self.moving.phase == Syncing || (may_run && can_switch) {
             return None;
         }
         if !self.is_led() || (self.replica.is_standby_ready() && self.replica.overtaken_standby().is_none()) {

@@ -1,12 +1,10 @@
 //! The choice of a node that suits all members of a move.
 
 use crate::data::{Member, wanted_task};
-use crate::scheduler::filter::Pipeline;
-use crate::scheduler::{Load, load_of};
+use crate::scheduler::{Load, fit, load_of};
 use crate::volumes::{VolumeName, describe, is_external, records};
 use shoal_raft_objects::{
-    CopyState, FeatureLevel, MovePhase, MovedVolume, Node, NodeState, ReplicaMove, Task, TaskState,
-    VolumeStorage,
+    CopyState, FeatureLevel, MovePhase, MovedVolume, Node, NodeState, ReplicaMove, VolumeStorage,
 };
 use shoal_raft_store::State;
 
@@ -83,18 +81,15 @@ pub(crate) fn check_fit(members: &[&Member], node: &Node, mut load: Load) -> Res
     let empty = Load::default();
     for member in members {
         let needs_room = member.wanted.is_some() && !member.is_job();
-        let pipeline = Pipeline::new(&member.next);
-        if let Some(why) = pipeline
-            .reasons(node, if needs_room { &load } else { &empty })
-            .next()
-        {
+        let beside = if needs_room { &load } else { &empty };
+        if let Some(why) = fit::objections(&member.next, node, beside).into_iter().next() {
             return Err(match members.len() {
                 1 => why,
                 _ => format!("{why} (for {})", member.name()),
             });
         }
         if needs_room {
-            add(&mut load, &member.next);
+            load.reserve(&member.next);
         }
     }
     Ok(())
@@ -191,13 +186,7 @@ fn planned_load(state: &State, moves: &[ReplicaMove], node: &Node) -> Load {
             .into_iter()
             .chain(companions)
             .filter_map(|(service, slot)| wanted_task(state, service, slot));
-        tasks.for_each(|task| add(&mut load, task));
+        tasks.for_each(|task| load.reserve(task));
     }
     load
-}
-
-fn add(load: &mut Load, task: &Task) {
-    let mut task = task.clone();
-    (task.desired, task.status.state) = (TaskState::Running, TaskState::Assigned);
-    load.add(&task);
 }

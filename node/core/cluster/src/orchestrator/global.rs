@@ -3,11 +3,11 @@
 use super::slot::{self, Slot};
 use super::{Scene, restart, update};
 use crate::constraint;
-use crate::replacement::{lost, order, shut_down, version};
+use crate::replacement::{Cause, lost, order, retire, version};
 use crate::scheduler::filter::platform;
 use crate::step::earliest;
 use crate::task::{self, is_lost};
-use shoal_raft_objects::{Availability, Membership, Node, Service, StopReason, Task, TaskState, Time};
+use shoal_raft_objects::{Availability, Membership, Node, Service, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
@@ -28,8 +28,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
                 // Down or drained, not unfit: what it ran stays visible as history.
                 slot.wanted().for_each(|task| vacate(scene, service, task));
             }
-            Some(_) => remove(scene, slot, StopReason::Constraints),
-            None => remove(scene, slot, StopReason::NodeRemoved),
+            _ => remove(scene, slot),
         }
     }
     for node in nodes.iter() {
@@ -90,23 +89,23 @@ pub(super) fn vacate(scene: &mut Scene<'_, '_>, service: &Service, task: &Task) 
     if scene.draft.is_full() {
         return;
     }
-    let reason = match scene.draft.state().node(&task.node_id) {
-        None => StopReason::NodeRemoved,
-        Some(node) if node.spec.availability == Availability::Drain => StopReason::NodeDrained,
-        Some(node) if is_lost(Some(node)) && constraint::satisfies(node, &service.spec.task_template) => {
-            lost::set_aside(scene.draft, service, task);
-            return;
-        }
-        Some(_) => StopReason::Constraints,
-    };
-    shut_down(scene.draft, task, TaskState::Shutdown, reason);
+    let is_only_down = scene.draft.state().node(&task.node_id).is_some_and(|node| {
+        node.spec.availability != Availability::Drain
+            && is_lost(Some(node))
+            && constraint::satisfies(node, &service.spec.task_template)
+    });
+    if is_only_down {
+        lost::set_aside(scene.draft, service, task);
+    } else {
+        retire(scene.draft, task, TaskState::Shutdown, Cause::NodeExcluded);
+    }
 }
 
-fn remove(scene: &mut Scene<'_, '_>, slot: &Slot, reason: StopReason) {
+fn remove(scene: &mut Scene<'_, '_>, slot: &Slot) {
     if scene.draft.is_full() {
         return;
     }
     for task in slot.tasks.iter().filter(|task| task.desired < TaskState::Remove) {
-        shut_down(scene.draft, task, TaskState::Remove, reason);
+        retire(scene.draft, task, TaskState::Remove, Cause::NodeExcluded);
     }
 }

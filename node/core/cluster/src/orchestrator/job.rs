@@ -4,11 +4,11 @@ use super::slot;
 use super::{Scene, growth, restart, runs};
 use crate::node_loss;
 use crate::orchestrator::global::{qualifies, vacate};
-use crate::replacement::shut_down;
+use crate::replacement::{self, Cause};
 use crate::task::{self, is_desired, is_over};
 use shoal_api_types::swarm::RunState;
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
+use shoal_raft_objects::{Availability, NodeId, Service, Task, TaskState, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -125,7 +125,7 @@ fn retire(scene: &mut Scene<'_, '_>, service: &Service, is_idle: bool) -> bool {
             false => TaskState::Remove,
         };
         if task.desired < desired && (is_desired(&task) || is_over(&task)) && !scene.draft.is_full() {
-            shut_down(scene.draft, &task, desired, StopReason::RunEnded);
+            replacement::retire(scene.draft, &task, desired, Cause::RunEnded);
         }
     }
     is_stopping

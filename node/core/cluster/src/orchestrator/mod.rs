@@ -26,12 +26,12 @@ pub(crate) use slot::{group as slots, replica_tasks};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::replacement::{self, Drains, lost, shut_down};
+use crate::replacement::{self, Cause, Drains, lost, retire};
 use crate::step::earliest;
 use crate::task::is_over;
 use crate::{enforcer, reaper};
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{IdSource, Service, ServiceId, StopReason, Task, TaskId, TaskState, Time};
+use shoal_raft_objects::{IdSource, Service, ServiceId, Task, TaskId, TaskState, Time};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -133,7 +133,7 @@ fn orchestrate(
     let target = if is_job {
         return ControlFlow::Continue(earliest(wake_at, job::reconcile(scene, service)));
     } else if scene.held {
-        depends::running_version(scene.draft.state(), service).map(Arc::new)
+        replacement::version::while_held(scene.draft.state(), service).map(Arc::new)
     } else {
         let released = current(scene, service);
         (!update::stops_on_failures(scene, &released)).then(|| current(scene, service))
@@ -169,7 +169,7 @@ fn orphaned_service(draft: &mut Draft<'_>, id: &ServiceId) {
         if draft.is_full() {
             break;
         }
-        shut_down(draft, task, TaskState::Remove, StopReason::ServiceRemoved);
+        retire(draft, task, TaskState::Remove, Cause::ServiceRemoved);
     }
 }
 

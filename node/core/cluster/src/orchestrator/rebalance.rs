@@ -243,7 +243,7 @@ fn follow(scene: &mut Scene<'_, '_>, service: &Service, handover: &Handover) -> 
             scene.ids,
         );
         new.id = handover.new.clone();
-        replacement::request(scene, &slot, new, StopReason::Rebalanced);
+        replacement::request(scene.draft, &slot, new, StopReason::Rebalanced);
         return Continue(None);
     };
     let runs = new.status.state == TaskState::Running;
@@ -271,7 +271,7 @@ fn follow(scene: &mut Scene<'_, '_>, service: &Service, handover: &Handover) -> 
         _ if !runs => Continue(deadline),
         _ if proven_at > now => Continue(Some(proven_at)),
         Some(_) => {
-            replacement::confirm(scene, &slot, &handover.new, StopReason::Rebalanced);
+            replacement::confirm(scene.draft, &slot, &handover.new, StopReason::Rebalanced);
             Continue(None)
         }
         None => store(scene, service, |rebalance| {

@@ -3,10 +3,10 @@
 use super::slot::{self, Slot};
 use super::{Scene, growth, restart, update};
 use crate::moves::Reserved;
-use crate::replacement::{order, shut_down, version};
+use crate::replacement::{Cause, order, retire, version};
 use crate::step::earliest;
 use crate::task::{self};
-use shoal_raft_objects::{NodeId, Service, StopReason, TaskState, Time};
+use shoal_raft_objects::{NodeId, Service, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
             break;
         }
         for task in slot.tasks.iter().filter(|t| t.desired < TaskState::Remove) {
-            shut_down(scene.draft, task, TaskState::Remove, StopReason::ScaledDown);
+            retire(scene.draft, task, TaskState::Remove, Cause::ScaledDown);
         }
     }
     let drain_at = kept

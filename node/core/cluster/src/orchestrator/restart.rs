@@ -3,7 +3,7 @@
 use super::slot::Slot;
 use super::{Scene, update};
 use crate::node_loss::Policy;
-use crate::replacement::{self, order, shut_down, version};
+use crate::replacement::{self, Departure, order, version};
 use crate::step::earliest;
 use crate::task::{self, is_on_lost_node, is_over};
 use crate::{constraint, enforcer};
@@ -63,16 +63,10 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
             // It ended before its turn (its image cannot be had): the delay is sat out all the same.
             continue;
         }
-        if let Some(reason) = replacement::awaits_successor(scene.draft.state(), service, old) {
-            evicted.get_or_insert((old, reason));
-            continue;
-        }
-        if let Some(reason) = leaves {
-            shut_down(scene.draft, old, TaskState::Shutdown, reason);
-        } else if !lost {
-            scene.draft.desire(old, TaskState::Shutdown, None);
-        } else if !replacement::lost::set_aside(scene.draft, service, old) {
-            continue;
+        match replacement::depart(scene.draft, service, old) {
+            Departure::AwaitsSuccessor(reason) => evicted = evicted.or(Some((old, reason))),
+            Departure::AwaitsNode => continue,
+            Departure::Done => {}
         }
         if evicted.is_some() || has_stand_in(scene, service, slot, old) {
             continue;

@@ -4,10 +4,10 @@
 
 use super::{Scene, is_dirty, rebalance, runs, slot, update};
 use crate::moves;
-use crate::replacement::{shut_down, version};
+use crate::replacement::{Cause, retire, version};
 use crate::task::{by_age, is_desired, is_wanted};
 use shoal_api_types::swarm::{RunState, ServiceCommand};
-use shoal_raft_objects::{Now, Service, StopReason, Task, TaskState};
+use shoal_raft_objects::{Now, Service, Task, TaskState};
 use shoal_raft_store::State;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -97,9 +97,9 @@ pub(super) fn end_tasks(scene: &mut Scene<'_, '_>, service: &Service) {
         };
         for task in &slot.tasks {
             if is_attempt(task) || (is_emptied && task.job_iteration == Some(service.job_iteration)) {
-                shut_down(scene.draft, task, TaskState::Remove, StopReason::ServiceStopped);
+                retire(scene.draft, task, TaskState::Remove, Cause::ServiceStopped);
             } else if is_open(task) {
-                shut_down(scene.draft, task, TaskState::Shutdown, StopReason::ServiceStopped);
+                retire(scene.draft, task, TaskState::Shutdown, Cause::ServiceStopped);
             }
         }
     }

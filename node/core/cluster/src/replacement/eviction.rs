@@ -1,7 +1,8 @@
 //! Replaces the serving tasks of a node that is drained, or that no longer meets their constraints.
 
 use super::pair::{can_stage, is_serving};
-use super::{confirm, request, version};
+use super::{confirm, lost, request, shut_down, version};
+use crate::draft::Draft;
 use crate::enforcer;
 use crate::orchestrator::{Scene, Slot, update};
 use crate::task::{self, ended_by_itself, is_assigned, is_on_lost_node, is_over, is_wanted};
@@ -46,6 +47,28 @@ pub(crate) fn awaits_successor(state: &State, service: &Service, old: &Task) -> 
     })
 }
 
+pub(crate) enum Departure {
+    AwaitsSuccessor(StopReason),
+    /// Its replica waits for its lost node.
+    AwaitsNode,
+    Done,
+}
+
+/// Gives up a task that has ended, is lost or must leave its node, unless its replica still relies on it.
+pub(crate) fn depart(draft: &mut Draft<'_>, service: &Service, old: &Task) -> Departure {
+    if let Some(reason) = awaits_successor(draft.state(), service, old) {
+        return Departure::AwaitsSuccessor(reason);
+    }
+    if let Some(reason) = enforcer::must_leave(draft.state(), service, old) {
+        shut_down(draft, old, TaskState::Shutdown, reason);
+    } else if !is_on_lost_node(draft.state(), old) {
+        draft.desire(old, TaskState::Shutdown, None);
+    } else if !lost::set_aside(draft, service, old) {
+        return Departure::AwaitsNode;
+    }
+    Departure::Done
+}
+
 /// Requests and confirms the successor of `old`. Returns the time at which a drain stops waiting for it.
 pub(crate) fn evict(
     scene: &mut Scene<'_, '_>,
@@ -61,7 +84,7 @@ pub(crate) fn evict(
         // A successor that has ended in this step is followed in the next.
         if slot.wanted().count() == 1 {
             let new = successor(scene, service, slot, old);
-            request(scene, slot, new, reason);
+            request(scene.draft, slot, new, reason);
         }
         return None;
     };
@@ -72,7 +95,7 @@ pub(crate) fn evict(
     let deadline = scene.drains.0.get(&old.node_id).map(|since| since.after(timeout));
     let has_taken_over = is_serving(&new) && !is_on_lost_node(state, &new);
     if has_taken_over || deadline.is_some_and(|at| at <= scene.now()) {
-        confirm(scene, slot, &new.id, reason);
+        confirm(scene.draft, slot, &new.id, reason);
         return None;
     }
     deadline

@@ -5,9 +5,10 @@
 //!    the old task serves      └▶ or the new one starts beside it ─▶ confirm: the old task stops
 //! ```
 //!
-//! Updates, evictions and rebalancing [`request`] a successor. It is *staged*: its desired state is `Ready`, so its node fetches the image, checks the
-//! mounts and creates the container, and does not start it. No phase is stored. The replica's two tasks show it, also to a new leader.
+//! Updates, evictions, rebalancing and moves [`request`] a successor. It is *staged*: its desired state is `Ready`, so its node fetches the image,
+//! checks the mounts and creates the container, and does not start it. No phase is stored. The replica's two tasks show it, also to a new leader.
 //! A task on a [`lost`] node is set aside instead, because nothing can stop it for its successor.
+//! A move calls [`confirm`] once its data is copied. A promotion fences the old task, which then has to [`depart`].
 
 mod eviction;
 pub(crate) mod lost;
@@ -17,10 +18,10 @@ mod pair;
 mod stop;
 pub(crate) mod version;
 
-pub(crate) use eviction::{Drains, awaits_successor, evict};
+pub(crate) use eviction::{Departure, Drains, awaits_successor, depart, evict};
 pub(crate) use overlap::starts_first;
 pub(crate) use pair::{is_serving, is_staged, outgoing, predecessor};
-pub(crate) use stop::shut_down;
+pub(crate) use stop::{Cause, retire};
 
 use crate::draft::Draft;
 use crate::orchestrator::{Scene, Slot, rebalance, update};
@@ -31,26 +32,26 @@ use crate::{allocator, enforcer};
 use pair::{can_stage, is_prepared};
 use shoal_raft_objects::{Service, StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
+use stop::shut_down;
 
 /// Creates `new` as the replica's next task. Only one serving task stays until then: the others lose nothing by stopping now.
-pub(crate) fn request(scene: &mut Scene<'_, '_>, slot: &Slot, mut new: Task, reason: StopReason) {
-    let state = scene.draft.state();
+pub(crate) fn request(draft: &mut Draft<'_>, slot: &Slot, mut new: Task, reason: StopReason) {
+    let state = draft.state();
     let kept = slot.wanted().find(|old| is_serving(old));
     let kept = kept.filter(|old| starts_first(state, old) || can_stage(state, old, &new));
-    for old in slot
-        .wanted()
-        .filter(|old| kept.is_none_or(|kept| kept.id != old.id))
-    {
-        shut_down(scene.draft, old, TaskState::Shutdown, reason);
+    // A move stops nothing before its data is copied.
+    let ends = |old: &Task| new.move_id.is_empty() && kept.is_none_or(|kept| kept.id != old.id);
+    for old in slot.wanted().filter(|old| ends(old)) {
+        shut_down(draft, old, TaskState::Shutdown, reason);
     }
-    order::hold_back(scene.draft.state(), &mut new);
-    scene.draft.create_task(new);
+    order::hold_back(draft.state(), &mut new);
+    draft.create_task(new);
 }
 
 /// Stops the replica's other tasks, now that `new` has taken over or is about to.
-pub(crate) fn confirm(scene: &mut Scene<'_, '_>, slot: &Slot, new: &TaskId, reason: StopReason) {
+pub(crate) fn confirm(draft: &mut Draft<'_>, slot: &Slot, new: &TaskId, reason: StopReason) {
     for old in slot.wanted().filter(|task| task.id != *new) {
-        shut_down(scene.draft, old, TaskState::Shutdown, reason);
+        shut_down(draft, old, TaskState::Shutdown, reason);
     }
 }
 
@@ -100,9 +101,10 @@ fn purpose(scene: &Scene<'_, '_>, service: &Service, old: &Task, new: &Task) -> 
     }
 }
 
-/// A successor that was rejected or has been started stays in the history, with its error and logs. Any other leaves no trace.
+/// A successor that was rejected or has been started stays in the history, with its error and logs. Any other leaves no trace,
+/// and neither does that of a move, since the history shows where the data is.
 pub(crate) fn withdraw(draft: &mut Draft<'_>, new: &Task, reason: StopReason) {
-    let desired = match new.status.state >= TaskState::Starting {
+    let desired = match new.status.state >= TaskState::Starting && reason != StopReason::Moved {
         true => TaskState::Shutdown,
         false => TaskState::Remove,
     };

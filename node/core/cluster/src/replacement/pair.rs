@@ -13,7 +13,7 @@ pub(crate) fn is_serving(task: &Task) -> bool {
     is_wanted(task) && task.status.state == TaskState::Running
 }
 
-/// The other task of the replica that is still to run. A move switches its own tasks.
+/// The other task of the replica that is still to run. The phases of a move decide when its task takes over.
 pub(crate) fn outgoing<'a>(state: &'a State, new: &'a Task) -> Option<&'a Arc<Task>> {
     if new.job_iteration.is_some() || !new.move_id.is_empty() {
         return None;

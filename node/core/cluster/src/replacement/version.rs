@@ -4,11 +4,13 @@
 //! with the version that it ran, and the update replaces it like any other: once its successor is prepared.
 
 use super::pair::{is_serving, predecessor};
-use crate::orchestrator::{is_dirty, replica_tasks};
+use crate::orchestrator::depends::{has_hold_status, is_any_unfinished};
+use crate::orchestrator::{is_dirty, replica_tasks, update};
 use crate::task::{by_age, is_on_lost_node, is_wanted, version_of, was_stopped};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, StopReason, Task, TaskState};
 use shoal_raft_store::State;
+use std::sync::Arc;
 
 /// The version of the task that follows `last`, if it is not the service's.
 pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Service> {
@@ -18,7 +20,7 @@ pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Ser
         UpdateState::Paused => true,
         // The version that was to be rolled back may be one that crashes.
         UpdateState::RollbackPaused => runs || was_stopped(last),
-        // An update that waits for dependencies has counted no slots, and `depends` chooses its version.
+        // An update that waits for dependencies has counted no slots, and `while_held` chooses its version.
         UpdateState::Updating => {
             let is_lost = is_on_lost_node(state, last) && (runs || last.status.node_fault);
             status.slots > 0 && (is_lost || was_stopped(last))
@@ -42,6 +44,24 @@ pub(crate) fn after_stop(state: &State, service: &Service, any: &Task) -> Option
         ..last_task(state, any)?.clone()
     };
     after(state, service, &stopped)
+}
+
+/// The version with which a replica returns to its source. An update that came meanwhile is left to the updater.
+pub(crate) fn after_failed_move(service: &Service, tasks: &[Arc<Task>]) -> Option<Service> {
+    Some(version_of(service, tasks.iter().max_by(|a, b| by_age(a, b))?))
+}
+
+/// The version that a service runs while it waits for its dependencies; `None` if it has never run.
+pub(crate) fn while_held(state: &State, service: &Service) -> Option<Service> {
+    let rank = |task: &Task| (is_wanted(task), task.status.state == TaskState::Running);
+    let tasks = state
+        .tasks_of_service(&service.id)
+        .filter(|task| task.desired < TaskState::Remove);
+    let model = tasks.max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))?;
+    // After a stop, the old version returns only if the new one cannot start, or was already waiting for another update.
+    let was_waiting = || model.meta.touched > service.meta.version && is_any_unfinished(state, service);
+    (!was_stopped(model) || (has_hold_status(service) && (update::is_paused(service) || was_waiting())))
+        .then(|| version_of(service, model))
 }
 
 /// Whether an update must leave time to `task`, with which its replica returns to the earlier version.

@@ -1,7 +1,7 @@
 //! Where a task fits, with or without the task that it replaces.
 
 use super::filter::Pipeline;
-use super::load_without;
+use super::{Load, load_without};
 use crate::orchestrator::replica_tasks;
 use crate::replacement::{outgoing, predecessor};
 use crate::task::{by_age, is_assigned, is_on_lost_node, is_wanted, occupies};
@@ -11,6 +11,11 @@ use shoal_raft_objects::{Node, NodeId, Task, TaskId, TaskState};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// Every reason why `node` cannot take `task` beside `load`; none if it fits. Callers that plan where data goes add its ties.
+pub fn objections(task: &Task, node: &Node, load: &Load) -> Vec<String> {
+    Pipeline::new(task).reasons(node, load).collect()
+}
 
 /// All that decides whether a node can take one unassigned task: its spec, its data and its policy.
 pub(crate) struct Fit<'a> {
@@ -142,12 +147,10 @@ pub(crate) fn swaps_places(state: &State, old: &Task, new: &Task) -> bool {
     let (gone, successors): (BTreeSet<_>, Vec<_>) = pairs.unzip();
     let mut load = load_without(state, &node.id, &gone);
     successors.iter().all(|next| {
-        let fits = Pipeline::new(next).admits(node, &load)
+        let fits = objections(next, node, &load).is_empty()
             && in_place(state, next).is_none()
             && Fit::new(state, next).on(node, &gone);
-        let mut placed = Task::clone(next);
-        placed.status.state = TaskState::Assigned;
-        load.add(&placed);
+        load.reserve(next);
         fits
     })
 }

@@ -4,7 +4,7 @@
 use super::filter::resources::Claim;
 use crate::draft::Draft;
 use crate::task::{is_over, is_wanted, occupies};
-use shoal_raft_objects::{NodeId, ServiceId, Task, TaskId};
+use shoal_raft_objects::{NodeId, ServiceId, Task, TaskId, TaskState};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +34,13 @@ impl Load {
 
     pub fn total(&self) -> u64 {
         self.tasks
+    }
+
+    /// Counts a task that is only planned for the node.
+    pub(crate) fn reserve(&mut self, task: &Task) {
+        let mut task = task.clone();
+        (task.desired, task.status.state) = (TaskState::Running, TaskState::Assigned);
+        self.add(&task);
     }
 
     pub fn add(&mut self, task: &Task) {

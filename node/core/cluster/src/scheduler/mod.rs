@@ -9,7 +9,7 @@
 
 mod failures;
 pub mod filter;
-pub(crate) mod fit;
+pub mod fit;
 mod fleet;
 pub(crate) mod rebalance;
 mod retry;

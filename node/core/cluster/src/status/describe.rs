@@ -4,8 +4,7 @@ use super::replica::{Replica, is_blocked, update_wait};
 use super::rollout::Progress;
 use crate::node_loss::{self, Delay};
 use crate::orchestrator::Slot;
-use crate::scheduler::filter::Pipeline;
-use crate::scheduler::load_of;
+use crate::scheduler::{fit, load_of};
 use crate::{data, task, volumes};
 use shoal_api_types::swarm::{ReplicaCode as Code, ReplicaPhase, ReplicaStatus, Rollout, RolloutState};
 use shoal_raft_objects::{Availability, Node, NodeState, Service, ServiceSpec, Task, TaskState, Time};
@@ -139,11 +138,12 @@ fn is_impossible(state: &State, service: &Service) -> bool {
             spec: spec.clone(),
             ..service.clone()
         };
-        let mut pipeline = Pipeline::despite_full_disks(&task::prototype(state, &version));
+        let next = task::prototype(state, &version);
         state.nodes().iter().any(|node| {
             let mut idle = Node::clone(node);
             (idle.spec.availability, idle.status.state) = (Availability::Active, NodeState::Ready);
-            pipeline.admits(&idle, &Default::default())
+            idle.description.conditions = Default::default();
+            fit::objections(&next, &idle, &Default::default()).is_empty()
         })
     };
     !fits(&service.spec) && service.previous_spec.as_ref().is_some_and(fits)
@@ -158,13 +158,13 @@ fn retry(service: &Service) -> String {
 
 /// The nodes that would take a task of the service if they were not paused or drained.
 fn inactive_nodes<'a>(state: &'a State, service: &Service) -> Vec<&'a Arc<Node>> {
-    let mut pipeline = Pipeline::new(&task::prototype(state, service));
+    let next = task::prototype(state, service);
     let nodes = state.nodes().iter();
     let inactive = nodes.filter(|node| node.spec.availability != Availability::Active);
     let fitting = inactive.filter(|node| {
         let mut active = Node::clone(node);
         active.spec.availability = Availability::Active;
-        pipeline.admits(&active, &load_of(state, &node.id))
+        fit::objections(&next, &active, &load_of(state, &node.id)).is_empty()
     });
     fitting.collect()
 }

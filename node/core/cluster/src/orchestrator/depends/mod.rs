@@ -236,19 +236,6 @@ pub(super) fn gate(scene: &mut Scene<'_, '_>, service: &Service, memory: &mut Me
     settles_at
 }
 
-/// A held service as the version that it runs; `None` if it has never run. The result must not be stored.
-pub(super) fn running_version(state: &State, service: &Service) -> Option<Service> {
-    let rank = |task: &Task| (is_wanted(task), task.status.state == TaskState::Running);
-    let tasks = state
-        .tasks_of_service(&service.id)
-        .filter(|task| task.desired < TaskState::Remove);
-    let model = tasks.max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))?;
-    // After a stop, the old version returns only if the new one cannot start, or was already waiting for another update.
-    let was_waiting = || model.meta.touched > service.meta.version && is_any_unfinished(state, service);
-    (!was_stopped(model) || (has_hold_status(service) && (update::is_paused(service) || was_waiting())))
-        .then(|| crate::task::version_of(service, model))
-}
-
 fn is_current(state: &State, service: &Service, task: &Task) -> bool {
     !is_dirty(service, task, state.node(&task.node_id).map(|node| &**node))
 }

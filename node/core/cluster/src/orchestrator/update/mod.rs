@@ -126,7 +126,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         }
         let mut new = task::new(service, slot.number, slot.node.clone(), scene.wall(), scene.ids);
         new.by_update = true;
-        replacement::request(scene, slot, new, StopReason::Updated);
+        replacement::request(scene.draft, slot, new, StopReason::Updated);
     }
     progress.wake_at
 }
@@ -164,7 +164,7 @@ impl Progress {
         let is_confirmed = runs && !task::is_on_lost_node(scene.draft.state(), &new);
         let proven = is_confirmed && !(monitored && policy.keeps_old());
         if proven {
-            replacement::confirm(scene, slot, &new.id, StopReason::Updated);
+            replacement::confirm(scene.draft, slot, &new.id, StopReason::Updated);
         }
         // The slot's failure was counted and tolerated. The restart policy has it now, and the update goes on.
         if !new.by_update && new.restarts > 0 {

@@ -26,7 +26,7 @@ pub trait Filter {
 }
 
 /// All filters that have something to say about a task, asked in order; the first refusal counts.
-pub struct Pipeline {
+pub(super) struct Pipeline {
     filters: Vec<(Box<dyn Filter>, Refusals)>,
 }
 

@@ -3,14 +3,13 @@
 use super::{Member, Planner, finding};
 use crate::constraint;
 use crate::draft::Draft;
-use crate::scheduler::filter::Pipeline;
-use crate::scheduler::{Load, load_of, load_without};
+use crate::scheduler::{fit, load_of, load_without};
 use crate::task::occupies;
 use crate::volumes::copies::Place;
 use crate::volumes::placement::Cause;
 use crate::volumes::{Binding, VolumeName, network_owner, records};
 use shoal_api_types::labels::ServiceOptions;
-use shoal_raft_objects::{CopyState, Node, Task, TaskState};
+use shoal_raft_objects::{CopyState, Node};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -189,20 +188,15 @@ impl Planner<'_> {
             .iter()
             .flat_map(|member| state.tasks_of_service(&member.task.service_id));
         let mut load = load_without(state, &node.id, &replaced.map(|task| &task.id).collect());
-        let add = |load: &mut Load, task: &Task| {
-            let mut task = task.clone();
-            (task.desired, task.status.state) = (TaskState::Running, TaskState::Running);
-            load.add(&task);
-        };
         self.planned
             .get(&node.id)
             .into_iter()
             .flatten()
-            .for_each(|task| add(&mut load, task));
+            .for_each(|task| load.reserve(task));
         group.iter().all(|member| {
-            let admits = Pipeline::new(&member.task).admits(node, &load)
+            let admits = fit::objections(&member.task, node, &load).is_empty()
                 && member.replica(state).missing_input(&node.id).is_none();
-            add(&mut load, &member.task);
+            load.reserve(&member.task);
             admits
         })
     }
