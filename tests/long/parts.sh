@@ -291,7 +291,8 @@ part_invariants() {
   SHOAL_SEEDS=${SHOAL_SEEDS:-100} SHOAL_STEPS=${SHOAL_STEPS:-50000} profile=simulation cargo_test tests/sim --include-ignored whatever_happens long_random_runs
 }
 
-# Checks the same invariants under faults and impossible updates, and that each replica then runs or names a remedy (SHOAL_SEEDS=2000).
+# Checks the same invariants under faults and impossible updates, and that each replica then runs or names a remedy. Shows that
+# planted bugs are noticed (SHOAL_SEEDS=2000, SHOAL_FIRST_SEED).
 part_remedies() { SHOAL_SEEDS=${SHOAL_SEEDS:-2000} profile=simulation cargo_test tests/sim plane::remedies; }
 
 # Runs the conformance tests on the reference engine (SHOAL_TESTS='FILTER...'; SHOAL_RECORD=1 records the stories).

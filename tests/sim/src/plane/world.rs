@@ -9,13 +9,15 @@ mod secrets;
 
 use crate::plane::agents::Agent;
 use crate::plane::dice::Dice;
+use crate::plane::invariants::successor_prepared::Decisions;
 use crate::plane::{invariants, trace};
 use shoal_node_core_cluster::concern::{self, Touched};
 use shoal_node_core_cluster::reports::Batch;
 use shoal_node_core_cluster::{Memory, assignments, standby, step};
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::{
-    Attachment, Cluster, Event, NetworkEntry, NodeId, Now, Object, Proposal, ServiceId, Time, Write,
+    Attachment, Cluster, Event, NetworkEntry, NodeId, Now, Object, Proposal, ServiceId, StopReason, Task,
+    TaskState, Time, Write,
 };
 use shoal_raft_store::{Outcome, State};
 use std::collections::BTreeMap;
@@ -25,6 +27,9 @@ const BEAT: Duration = Duration::from_secs(1);
 /// More rounds than this at one instant can only be two deciders undoing each other's work.
 const ROUNDS_MAX: usize = 2_000;
 
+/// A bug that a test plants in the leader: the reason for which it also stops a serving task.
+pub type WrongStop = fn(&State, &Task) -> Option<StopReason>;
+
 pub struct World {
     pub state: State,
     pub now: Time,
@@ -33,6 +38,8 @@ pub struct World {
     memory: Memory,
     reports: Batch,
     leader_wakes: Option<Time>,
+    decisions: Decisions,
+    pub wrong_stop: Option<WrongStop>,
     /// Percent of decisions between which and their proposals something else is applied.
     pub jumble: usize,
     /// Percent of proposals before which the leader dies, so that the rest of its decision is lost.
@@ -78,6 +85,8 @@ impl World {
             memory: Memory::new(now),
             reports: Batch::default(),
             leader_wakes: Some(now),
+            decisions: Decisions::default(),
+            wrong_stop: None,
             jumble: 0,
             leader_deaths: 0,
             audit_every: 1,
@@ -247,7 +256,9 @@ impl World {
         if self.leader_wakes.is_none_or(|at| at > self.now) {
             return false;
         }
-        let decision = step(&self.state, self.clocks(), &mut self.memory, &mut self.dice);
+        let mut decision = step(&self.state, self.clocks(), &mut self.memory, &mut self.dice);
+        self.decisions.begin(&self.state, self.now);
+        decision.proposals.extend(self.planted_proposal());
         self.leader_wakes = decision.wake_at;
         if self.jumble > 0 && self.dice.chance(self.jumble) {
             self.move_agents();
@@ -260,6 +271,12 @@ impl World {
             }
             if self.apply(proposal) {
                 self.memory.applied();
+                if let Err(violation) = self.decisions.check(&self.state, self.now) {
+                    panic!(
+                        "invariant successor_prepared violated at index {}: {violation}",
+                        self.state.applied()
+                    );
+                }
             } else {
                 self.refusals += 1;
                 self.memory.refused();
@@ -267,6 +284,22 @@ impl World {
             }
         }
         any
+    }
+
+    fn planted_proposal(&self) -> Option<Proposal> {
+        let (wrong_stop, tasks) = (self.wrong_stop?, self.state.tasks().iter());
+        let mut serving = tasks.filter(|task| [task.desired, task.status.state] == [TaskState::Running; 2]);
+        let (task, reason) = serving.find_map(|task| Some((task, wrong_stop(&self.state, task)?)))?;
+        let Now { clock, wall } = self.clocks();
+        Some(Proposal {
+            at: wall,
+            clock,
+            writes: vec![Write::Desired {
+                task: task.id.clone(),
+                desired: TaskState::Shutdown,
+                reason: Some(reason),
+            }],
+        })
     }
 
     fn next_instant(&mut self) -> Option<Time> {

@@ -4,7 +4,7 @@
 use shoal_node_core_cluster::moves;
 use shoal_raft_objects::MovePhase::{self, *};
 use shoal_raft_objects::{
-    Availability, Cluster, FeatureLevel, MoveOutcome, NodeId, ReplicaMove, TaskState, Write,
+    Availability, Cluster, FeatureLevel, MoveOutcome, NodeId, ReplicaMove, StopReason, TaskState, Write,
 };
 use shoal_tests_sim::plane::story;
 use shoal_tests_sim::plane::world::World;
@@ -298,6 +298,16 @@ fn each_interruption_in_each_phase_leaves_one_usable_copy() {
             assert!(model.volumes.len() == 1 || keeps_original, "{:?}", model.volumes);
         }
     }
+}
+
+#[test]
+#[should_panic(expected = "(Some(Moved)) before its successor was prepared")]
+fn a_move_that_stops_its_replica_too_early_is_noticed() {
+    let mut model = Model::new(1, "replicas=1");
+    model.request(1, Some("n3")).unwrap();
+    model.world.wrong_stop =
+        Some(|state, _| (moves::all(state)[0].phase == Fetching).then_some(StopReason::Moved));
+    model.finish();
 }
 
 #[test]

@@ -348,7 +348,7 @@ pub(super) fn seeds(usual: u64) -> std::ops::Range<u64> {
     0..asked("SHOAL_SEEDS", usual)
 }
 
-fn asked(variable: &str, usual: u64) -> u64 {
+pub(super) fn asked(variable: &str, usual: u64) -> u64 {
     std::env::var(variable)
         .ok()
         .and_then(|n| n.parse().ok())
