@@ -9,6 +9,8 @@
 mod attachments;
 mod credential_helpers;
 mod description;
+mod end;
+mod executor;
 mod health;
 mod image;
 mod image_reports;
@@ -19,8 +21,11 @@ mod network_owner;
 mod networks;
 mod node_fault;
 mod plugin_tasks;
+mod prepare;
 mod project_files;
 mod runner;
+mod start;
+mod status;
 mod volumes;
 
 pub use attachments::Attachments;

@@ -1,0 +1,107 @@
+//! Waits for the end of a task's container, stops it and removes it.
+
+use crate::runner::{TaskRunner, fatal};
+use crate::status::status_of;
+use crate::{health, network_owner, networks, node_fault, plugin_tasks};
+use futures_util::StreamExt;
+use shoal_api_backend::{Class, RemoveContainer, StopContainer, WaitCondition};
+use shoal_node_agent::{Exit, TaskError};
+use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, start};
+use shoal_raft_objects::{Task, TaskId};
+
+pub(crate) async fn wait(runner: &TaskRunner, task: &Task) -> Result<Exit, TaskError> {
+    if let Some(spec) = &task.spec.plugin_spec {
+        return Err(plugin_tasks::wait(runner, task, spec).await);
+    }
+    let name = task.name();
+    let mut end = runner
+        .containers
+        .wait(&name, WaitCondition::NotRunning)
+        .await
+        .map_err(fatal)?;
+    let container = runner.inspect(task).await?;
+    let was_running = container.state.running;
+    let checked = health::is_checked(&container);
+    let unhealthy = async {
+        if checked {
+            health::await_unhealthy(runner.system.as_ref(), runner.containers.as_ref(), &name).await;
+        } else {
+            std::future::pending::<()>().await;
+        }
+    };
+    let sick = tokio::select! {
+        _ = end.next() => false,
+        () = unhealthy => true,
+        () = network_owner::await_end(runner, &container) => {
+            shutdown(runner, task).await?;
+            false
+        }
+    };
+    if sick {
+        shutdown(runner, task).await?;
+    }
+    let container = runner.inspect(task).await?;
+    let status = status_of(task, &container);
+    let error = match sick {
+        true => Some(start::UNHEALTHY.to_owned()),
+        // With code 0 the error only says that a full disk did not take the record of the exit.
+        false => Some(container.state.error.clone()).filter(|e| !e.is_empty() && status.exit_code != 0),
+    };
+    let fault = node_fault::of_exit(runner, task, &container).await;
+    Ok(Exit {
+        code: status.exit_code,
+        node_fault: fault.is_some(),
+        was_running,
+        stopped_by_user: !sick && fault.is_none() && runner.engine.was_stopped(&name),
+        error: fault.or(error),
+        container: status,
+    })
+}
+
+pub(crate) async fn shutdown(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
+    networks::finish_exchanges(runner.containers.as_ref(), task).await;
+    match runner.containers.stop(&task.name(), stop_options(task)).await {
+        Ok(()) => Ok(()),
+        Err(e) if matches!(e.class, Class::NotFound | Class::NotModified) => Ok(()),
+        Err(e) => Err(TaskError::Temporary(e.to_string())),
+    }
+}
+
+pub(crate) async fn fence(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
+    let fenced = runner
+        .engine
+        .fence_task(task.id.as_str(), &stop_options(task))
+        .await;
+    fenced.map_err(|e| TaskError::Temporary(e.to_string()))
+}
+
+pub(crate) async fn remove(runner: &TaskRunner, task: &TaskId) -> Result<(), TaskError> {
+    // More than one only if a creation was cut off and repeated.
+    let found = runner.labelled(format!("{TASK_ID}={task}")).await?;
+    for container in &found {
+        let options = RemoveContainer {
+            volumes: true,
+            force: true,
+            link: false,
+        };
+        match runner.containers.remove(&container.id, options).await {
+            Ok(()) => {}
+            // Gone, or going by somebody else's hand.
+            Err(e) if matches!(e.class, Class::NotFound | Class::Conflict) => {}
+            Err(e) => return Err(TaskError::Temporary(e.to_string())),
+        }
+    }
+    for container in &found {
+        if let Some(names) = container.labels.get(OWN_NETWORKS) {
+            networks::forget_own(runner, names).await;
+        }
+    }
+    Ok(())
+}
+
+fn stop_options(task: &Task) -> StopContainer {
+    StopContainer {
+        signal: None,
+        timeout: Some(task::grace_seconds(task)),
+    }
+}
