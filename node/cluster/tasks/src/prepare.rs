@@ -56,17 +56,32 @@ pub(crate) async fn prepare(
     task: &Task,
     image_id: Option<String>,
 ) -> Result<(), TaskError> {
-    if task.spec.plugin_spec.is_some() || runner.containers.contains(&task.name()) {
+    if task.spec.plugin_spec.is_some() {
         return Ok(());
     }
-    if let Err(error) = create(runner, task, image_id).await {
+    if !runner.containers.contains(&task.name())
+        && let Err(error) = create(runner, task, image_id).await
+    {
         // Without a container, no removal would find the networks that were made for it.
         for network in &task.node_networks {
             networks::forget_own(runner, &network.name).await;
         }
         return Err(node_fault::classify(runner, task, error).await);
     }
-    Ok(())
+    // Its predecessor stops once it is prepared.
+    let checked = runner.engine.preflight(&task.name(), file_paths(task)).await;
+    checked.map_err(fatal)
+}
+
+/// Where the task's secrets and configs may be mounted.
+fn file_paths(task: &Task) -> Vec<String> {
+    let mut paths = vec!["/run/secrets".to_owned()];
+    if let Some(spec) = &task.spec.container_spec {
+        let secrets = spec.secrets.iter().filter_map(|secret| secret.file.as_ref());
+        let configs = spec.configs.iter().filter_map(|config| config.file.as_ref());
+        paths.extend(secrets.chain(configs).map(|file| file.name.clone()));
+    }
+    paths
 }
 
 async fn create(runner: &TaskRunner, task: &Task, image_id: Option<String>) -> Result<(), TaskError> {

@@ -120,6 +120,8 @@ fn impossible_updates_fail_beside_the_running_replica() {
         "--mount-add type=bind,src=/missing,dst=/conf,ro",
         "bind source path does not exist",
     );
+    fails("--user typo", "unable to find user typo");
+    fails("--entrypoint typo", "executable file not found");
     typed(host, "node update --availability pause host1");
     stuck("--env-add A=1", "node is paused");
     typed(host, "node update --availability active host1");

@@ -7,6 +7,15 @@ use crate::state::{Handle, Input, Owner, Record};
 use shoal_node_core_host::lifecycle::{Refusal, State};
 
 impl Containers {
+    /// Fails if the container's image lacks its user or its program. `supplied` are the paths of its secrets and configs.
+    pub async fn preflight(&self, reference: &str, supplied: Vec<String>) -> Result<()> {
+        let (record, actors) = (
+            self.registry.get(reference)?.view().record.clone(),
+            self.actors.clone(),
+        );
+        blocking(move || actors.starter.preparer.preflight(&record, &supplied)).await
+    }
+
     pub async fn start(&self, reference: &str) -> Result<()> {
         let handle = self.registry.get(reference)?;
         let view = handle.view();

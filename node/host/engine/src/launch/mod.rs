@@ -18,6 +18,7 @@ mod links;
 mod mounts;
 mod namespaces;
 mod network;
+mod preflight;
 mod prepare;
 pub(crate) mod requests;
 mod rights;

@@ -232,7 +232,7 @@ fn devices(record: &Record) -> Result<Vec<Device>> {
     Ok(out)
 }
 
-fn open_layers(rootfs: &Rootfs) -> Result<Layers> {
+pub(super) fn open_layers(rootfs: &Rootfs) -> Result<Layers> {
     let layers = match rootfs {
         Rootfs::Overlay { lower, upper, .. } => {
             Layers::open(std::iter::once(upper.as_path()).chain(lower.iter().map(PathBuf::as_path)))

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// Searched for toolkits if the daemon has no `PATH`.
-const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+pub(super) const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// What a container gets for its requests.
 #[derive(Default)]
