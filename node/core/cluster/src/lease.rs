@@ -46,30 +46,36 @@ pub(crate) fn with_margin(lease: Duration) -> Duration {
     with_drift(lease) + KILL_MARGIN
 }
 
-/// Since when this leader knows that a node's renewals are refused.
+/// Since when this leader knows that a node's renewals are refused: by the managers, and with `true` by its standbys too.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Refusals(BTreeMap<NodeId, Time>);
+pub(crate) struct Refusals(BTreeMap<(NodeId, bool), Time>);
 
 impl Refusals {
     /// The node is up, or may be so soon.
     pub fn end(&mut self, node: &NodeId) {
-        self.0.remove(node);
+        for by_standbys in [false, true] {
+            self.0.remove(&(node.clone(), by_standbys));
+        }
     }
 
     pub fn forget_unused(&mut self, state: &State) {
         self.0
-            .retain(|node, _| state.tasks_of_node(node).next().is_some());
+            .retain(|(node, _), _| state.tasks_of_node(node).next().is_some());
     }
 
     /// The time at which the task is certainly dead; `None` while its node can renew.
     pub fn expiry(&mut self, draft: &Draft<'_>, task: &Task, lease: Duration) -> Option<Time> {
         if standby::tasks::is_superseded(draft.committed(), task) {
             return Some(draft.now);
-        } else if standby::tasks::is_guarded(draft.committed(), task) {
+        }
+        let is_guarded = standby::tasks::is_guarded(draft.committed(), task);
+        let key = (task.node_id.clone(), is_guarded);
+        if is_guarded && !standby::take_over::is_cut_off(draft.committed(), &task.node_id) {
+            self.0.remove(&key);
             return None;
         }
         (is_on_lost_node(draft.committed(), task) && is_on_lost_node(draft.state(), task)).then(|| {
-            let since = self.0.entry(task.node_id.clone()).or_insert(draft.now);
+            let since = self.0.entry(key).or_insert(draft.now);
             since.after(with_margin(lease))
         })
     }

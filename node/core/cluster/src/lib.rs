@@ -48,6 +48,7 @@ pub mod stack_locks;
 pub mod standby;
 pub mod status;
 mod step;
+pub mod take_over;
 mod task;
 pub mod validate;
 pub mod volumes;

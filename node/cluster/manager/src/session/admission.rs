@@ -6,6 +6,7 @@ use shoal_api_backend::Error;
 use shoal_api_wire::dispatcher::ImageQueryKind;
 use shoal_api_wire::removed;
 use shoal_node_core_cluster::host_probes::Round;
+use shoal_node_core_cluster::take_over;
 use shoal_node_core_session::boot;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{Node, NodeDescription, NodeId, NodeState, Write};
@@ -28,6 +29,44 @@ pub(crate) fn check_boot(state: &State, node: &NodeId, caller: &str) -> Result<(
 
 /// On success, this replica has the caller's boot or none.
 pub(super) async fn admit(
+    manager: &Manager,
+    node: &NodeId,
+    reported: &NodeDescription,
+    addr: &str,
+) -> Result<(), Status> {
+    store_boot(manager, node, reported, addr).await?;
+    let ledger = &manager.ledger;
+    if !take_over::is_pending(&ledger.state(), node) {
+        return Ok(());
+    }
+    let complete = ledger.change(|state| {
+        let Some(known) = state.node(node).filter(|_| take_over::is_pending(state, node)) else {
+            return Ok((Vec::new(), Ok(())));
+        };
+        let delay = take_over::delay(state, known).map_or(Ok(()), |why| Err(Status::aborted(why)));
+        if let Err(refusal) = check_boot(state, node, boot::id(reported)).and(delay) {
+            return Ok((Vec::new(), Err(refusal)));
+        }
+        let mut changed = Node::clone(known);
+        if let Some(stored) = &mut changed.description.boot {
+            stored.takes_over = false;
+        }
+        Ok((vec![update(known, changed)], Ok(())))
+    });
+    complete
+        .await
+        .map_err(|error| Status::unavailable(error.message))?
+}
+
+fn update(known: &Node, mut changed: Node) -> Write {
+    changed.mark_changed();
+    Write::Update {
+        object: changed.into(),
+        touched: known.meta.touched,
+    }
+}
+
+async fn store_boot(
     manager: &Manager,
     node: &NodeId,
     reported: &NodeDescription,
@@ -86,14 +125,23 @@ pub(super) async fn admit(
                 return Ok((Vec::new(), false));
             }
             Some(stored) if must_wait => stored.waiting = Some((addr.to_owned(), now)),
-            stored => *stored = boot::admitted(reported),
+            stored => {
+                *stored = boot::admitted(reported);
+                // A reboot does not end the wait.
+                let takes_over = reported.boot.as_ref().is_some_and(|boot| boot.takes_over)
+                    || take_over::is_pending(state, node);
+                if let Some(stored) = stored.as_mut().filter(|_| takes_over) {
+                    stored.takes_over = true;
+                    // By its old address, the former machine would pass for a reboot of this one.
+                    addr.clone_into(&mut changed.status.addr);
+                    changed
+                        .description
+                        .data_path_addr
+                        .clone_from(&reported.data_path_addr);
+                }
+            }
         }
-        changed.mark_changed();
-        let write = Write::Update {
-            object: changed.into(),
-            touched: known.meta.touched,
-        };
-        Ok((vec![write], is_clone))
+        Ok((vec![update(known, changed)], is_clone))
     });
     if record.await.map_err(unavailable)? {
         tracing::warn!(%node, addr, "refused a second machine with a node's key");

@@ -4,7 +4,7 @@
 
 use super::{
     choice, has_failed, is_disk_dead, is_lost, labels, members, orders, owner_has_data, owner_reports,
-    promotion, status, tasks,
+    promotion, status, take_over, tasks,
 };
 use crate::draft::Draft;
 use crate::lease;
@@ -185,6 +185,12 @@ fn advance_record(
     // A proposal for several objects is based on the view, so the record's other changes are stored first.
     let is_stored = **stored == record;
     let mut wake_at = Some(now.after(RETRY));
+    if crate::take_over::is_pending(view, &record.owner)
+        && take_over::advance(view, &mut record, managers_quiet)
+    {
+        draft.put_standby(record);
+        return wake_at;
+    }
     match record.phase {
         Phase::Copying if promotion::is_allowed(view, &record, FenceCause::Automatic) => {
             promotion::fence(view, &mut record, FenceCause::Automatic, managers_quiet);

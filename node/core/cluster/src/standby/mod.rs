@@ -21,6 +21,7 @@ mod report;
 mod requests;
 pub mod rules;
 mod status;
+pub(crate) mod take_over;
 pub(crate) mod tasks;
 
 pub(crate) use leader::{Memory, advance};

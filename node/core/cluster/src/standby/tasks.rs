@@ -48,7 +48,7 @@ pub(super) fn longest_lease(state: &State, record: &Standby) -> Option<Duration>
     on_owner(state, record).filter_map(|task| task.lease).max()
 }
 
-/// Whether a standby may renew the task's lease, so that only a promotion can establish its end.
+/// Whether a standby may renew the task's lease, so that only a fence can establish its end.
 pub(crate) fn is_guarded(state: &State, task: &Task) -> bool {
     task.lease_freezes
         && owned_by(state, &task.node_id)
