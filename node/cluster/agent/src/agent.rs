@@ -3,7 +3,7 @@
 use crate::attachments::Attachments;
 use crate::executor::Executor;
 use crate::ingress::{IngressFeed, IngressHost, IngressLink, send_reports};
-use crate::isolation::Isolation;
+use crate::isolation::{Isolation, Refusal};
 use crate::leases::{LeaseRenewal, Leases};
 use crate::managers::{ClusterView, ManagerPeer, Managers};
 use crate::network_state::NetworkState;
@@ -34,6 +34,7 @@ use tonic::transport::Channel;
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Outlasts the managers' search for the former machine, and a retry.
 const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(20);
+const TAKE_OVER_POLL: Duration = Duration::from_millis(100);
 /// Tasks prepared, started, stopped or removed at a time.
 const PERMITS: usize = 32;
 /// How long a stopping agent waits for containers that are being created, started or removed.
@@ -45,6 +46,15 @@ pub type OnDialBack = Arc<dyn Fn(Channel, DialBack) + Send + Sync>;
 /// Called with the cluster object, which has no secrets: the saved one at the start, then each new one once it is saved
 /// or the disk has proved slow.
 pub type OnCluster = Arc<dyn Fn(&Cluster) + Send + Sync>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum TakeOverError {
+    /// The managers have recorded it, and complete it by themselves.
+    #[error("{0}")]
+    Waits(String),
+    #[error("could not take over the node: {0}")]
+    Failed(String),
+}
 
 pub struct Config {
     /// Who this node is; replaced in place when its certificate is renewed.
@@ -220,6 +230,11 @@ impl Agent {
         })
     }
 
+    /// The id by which managers tell this machine from a copy of its disk.
+    pub fn boot(&self) -> &str {
+        &self.managers.boot
+    }
+
     /// The managers that this node knows, the newest word on them.
     pub fn managers(&self) -> Vec<ManagerPeer> {
         self.managers.get().managers
@@ -264,10 +279,7 @@ impl Agent {
     /// Says for each ended task why it does not restart without the managers.
     pub fn waiting_tasks(&self) -> Vec<String> {
         let waiting = self.shared.isolation.waiting();
-        waiting
-            .iter()
-            .map(|one| one.obstacle.describe(&one.task))
-            .collect()
+        waiting.into_iter().map(|one| one.why).collect()
     }
 
     /// Starts those of a service that only lack a user's confirmation.
@@ -275,25 +287,31 @@ impl Agent {
         self.shared.isolation.confirm(service).await
     }
 
-    /// Says why the managers make this machine wait, if they take it for a possible clone.
+    /// Says why the managers make this machine wait, if they do not accept it as the node yet.
     pub fn refusal(&self) -> Option<String> {
-        self.shared.isolation.refusal()
+        self.shared.isolation.refusal().map(Refusal::into_message)
     }
 
     /// Confirms that this machine replaces the one that the managers know as this node, and waits for a session. The
     /// confirmation ends with the call, so the call must not be dropped.
-    pub async fn take_over(&self) -> Result<(), String> {
-        let mut connected = self.connected();
+    pub async fn take_over(&self) -> Result<(), TakeOverError> {
         self.takes_over.send_replace(true);
-        let admitted = tokio::time::timeout(TAKE_OVER_TIMEOUT, connected.wait_for(|is| *is));
-        let is_admitted = admitted.await.is_ok_and(|result| result.is_ok());
+        let outcome = async {
+            while !*self.connected.borrow() {
+                if let Some(Refusal::Leases(why)) = self.shared.isolation.refusal() {
+                    return Err(TakeOverError::Waits(why));
+                }
+                tokio::time::sleep(TAKE_OVER_POLL).await;
+            }
+            Ok(())
+        };
+        let outcome = tokio::time::timeout(TAKE_OVER_TIMEOUT, outcome).await;
         self.takes_over.send_replace(false);
-        if is_admitted {
-            return Ok(());
-        }
-        let why = self.removed.borrow().clone().or_else(|| self.refusal());
-        let why = why.unwrap_or_else(|| "no manager with a quorum responds".into());
-        Err(format!("could not take over the node: {why}"))
+        outcome.unwrap_or_else(|_| {
+            let why = self.removed.borrow().clone().or_else(|| self.refusal());
+            let why = why.unwrap_or_else(|| "no manager with a quorum responds".into());
+            Err(TakeOverError::Failed(why))
+        })
     }
 
     /// Asks for a new certificate now.

@@ -11,6 +11,7 @@ use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{
     Config, FoundVolume, ImageReport, NodeDescription, NodeId, Secret, Task, TaskId, Time, VolumeQuery,
 };
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -162,6 +163,9 @@ pub trait Executor: Send + Sync + 'static {
     /// Enforces the cluster's image trust policy from now on, also after a restart; an empty text removes it. Blocks if it changes.
     fn set_trust_policy(&self, _policy: &str) {}
 
+    /// Says whether the key of encrypted networks may be saved for the next boot. Must not block.
+    fn allow_keys_on_disk(&self, _is_allowed: bool) {}
+
     /// Responds to a manager that resolves the image name of a service.
     async fn query_image(&self, _query: &ImageQuery) -> ImageReport {
         ImageReport::default()
@@ -208,6 +212,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Whether the container of an ended task exists, and so do its networks.
     async fn can_restart(&self, _task: &Task) -> bool {
         false
+    }
+
+    /// Says why one of its networks would not connect it. `announced` is the public key that the other nodes have of this one.
+    async fn disconnection(&self, _task: Arc<Task>, _announced: Option<String>) -> Option<String> {
+        None
     }
 
     /// Starts that container again. Not for a task with a lease.

@@ -1,7 +1,6 @@
 //! Whether this node is without managers, and the tasks that wait for one meanwhile.
 
 use parking_lot::Mutex;
-use shoal_node_core_host::task::local_restart::Obstacle;
 use shoal_raft_objects::{Task, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,9 +13,26 @@ pub(crate) type Confirmation = oneshot::Sender<Result<(), String>>;
 #[derive(Clone)]
 pub(crate) struct Waiting {
     pub task: Arc<Task>,
-    pub obstacle: Obstacle,
+    /// In the form of a daemon's warning.
+    pub why: String,
     /// Closed once the task has stopped waiting.
     pub confirm: mpsc::Sender<Confirmation>,
+}
+
+/// Why this machine gets no session.
+#[derive(Clone, Debug)]
+pub(crate) enum Refusal {
+    /// The managers take it for a possible clone.
+    Clone(String),
+    /// Its take-over is recorded, and waits for the end of the former machine's leases.
+    Leases(String),
+}
+
+impl Refusal {
+    pub fn into_message(self) -> String {
+        let (Self::Clone(why) | Self::Leases(why)) = self;
+        why
+    }
 }
 
 #[derive(Default)]
@@ -24,7 +40,7 @@ pub(crate) struct Isolation {
     /// When the current search for a session began, and how long an election may make it take.
     search: Mutex<Option<(Instant, Duration)>>,
     waiting: Mutex<BTreeMap<TaskId, Waiting>>,
-    refusal: Mutex<Option<String>>,
+    refusal: Mutex<Option<Refusal>>,
 }
 
 impl Isolation {
@@ -32,16 +48,16 @@ impl Isolation {
         self.search.lock().get_or_insert((Instant::now(), limit));
     }
 
-    /// A manager takes this machine for a clone, so it must not act on its own.
-    pub fn record_refusal(&self, why: &str) {
-        *self.refusal.lock() = Some(why.to_owned());
+    /// A manager does not accept this machine as the node, so it must not act on its own.
+    pub fn record_refusal(&self, refusal: Refusal) {
+        *self.refusal.lock() = Some(refusal);
         if let Some((since, _)) = &mut *self.search.lock() {
             *since = Instant::now();
         }
     }
 
     /// The reason, in that manager's words.
-    pub fn refusal(&self) -> Option<String> {
+    pub fn refusal(&self) -> Option<Refusal> {
         self.refusal.lock().clone()
     }
 

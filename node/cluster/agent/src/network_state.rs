@@ -6,7 +6,7 @@ use crate::executor::{Executor, TaskError};
 use journal::Journal;
 use parking_lot::Mutex;
 use shoal_node_core_network::overlay::{NetworkEntries, NetworkUpdate};
-use shoal_raft_objects::network_entry::EndpointEntry;
+use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry};
 use shoal_raft_objects::{NetworkEntry, NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -103,6 +103,20 @@ impl NetworkState {
         };
         if is_changed {
             self.changed.notify_one();
+        }
+    }
+
+    /// The public key that the managers last gave out for the node.
+    pub async fn announced_key(&self, node: &NodeId) -> Option<String> {
+        let peer = PeerEntry {
+            node: node.clone(),
+            ..PeerEntry::default()
+        };
+        let (key, journal) = (NetworkEntry::Peer(peer).key(), self.journal.clone());
+        let saved = tokio::task::spawn_blocking(move || journal.lock().network_entries().get(&key).cloned());
+        match &*saved.await.ok()?? {
+            NetworkEntry::Peer(peer) => Some(peer.key.clone()),
+            _ => None,
         }
     }
 

@@ -6,6 +6,7 @@ mod image_query;
 use crate::agent::OnDialBack;
 use crate::executor::Executor;
 use crate::ingress::IngressFeed;
+use crate::isolation::Refusal;
 use crate::link::{Dialer, Link, SessionError, wrap};
 use crate::managers::{ClusterView, Managers};
 use crate::peers::Peers;
@@ -17,7 +18,7 @@ use shoal_api_wire::dispatcher::{Applied, Describe, Goodbye, Restarting, Welcome
 use shoal_api_wire::removed;
 use shoal_node_core_session::{Search, Timing};
 use shoal_node_drivers_certs::Credentials;
-use shoal_raft_objects::{FeatureLevel, NodeDescription, codec};
+use shoal_raft_objects::{FeatureLevel, NodeDescription, Role, codec};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
@@ -158,8 +159,11 @@ impl Session {
                 self.removed.send_replace(Some(status.message().to_owned()));
                 return false;
             }
-            if status.code() == tonic::Code::AlreadyExists {
-                self.shared.isolation.record_refusal(status.message());
+            let why = status.message().to_owned();
+            match status.code() {
+                tonic::Code::AlreadyExists => self.shared.isolation.record_refusal(Refusal::Clone(why)),
+                tonic::Code::Aborted => self.shared.isolation.record_refusal(Refusal::Leases(why)),
+                _ => {}
             }
             // The certificate is void: of another role than the node's by now, perhaps.
             if status.code() == tonic::Code::PermissionDenied {
@@ -232,6 +236,8 @@ impl Session {
         // Before the tasks arrive. A message without a cluster must not remove the policy.
         if !cluster.id.is_empty() {
             self.shared.executor.set_trust_policy(&cluster.trust_policy);
+            let is_locked = cluster.spec.autolock && self.credentials.identity().role == Role::Manager;
+            self.shared.executor.allow_keys_on_disk(!is_locked);
         }
         self.peers.set_worker_forwarding(welcome.worker_forwarding);
         self.managers.set(|known| {

@@ -49,8 +49,9 @@ pub(crate) struct Worker {
     shared: Arc<Shared>,
     tables: Mutex<Tables>,
     saved: SavedTasks,
-    /// Held from reading the tasks until they are written, so that an older list never replaces a newer one.
-    saving: Arc<tokio::sync::Mutex<()>>,
+    /// Held from reading the tasks until they are written, so that an older list never replaces a newer one. Has the
+    /// ids of the saved configs, whose data never changes.
+    saving: Arc<tokio::sync::Mutex<BTreeSet<String>>>,
     runners: TaskTracker,
     /// A plugin may have lost its last task.
     plugins_unused: Notify,
@@ -60,11 +61,16 @@ pub(crate) struct Worker {
 impl Worker {
     /// Takes up the saved tasks: those that run are watched, and no new one is started before orders come.
     pub fn start(shared: Arc<Shared>, saved: SavedTasks, stop: CancellationToken) -> Arc<Self> {
+        let configs = saved.load_configs().into_iter();
+        let tables = Tables {
+            configs: configs.map(|config| (config.id.to_string(), config)).collect(),
+            ..Tables::default()
+        };
         let worker = Arc::new(Self {
             shared,
-            tables: Mutex::default(),
+            saving: Arc::new(tokio::sync::Mutex::new(tables.configs.keys().cloned().collect())),
+            tables: Mutex::new(tables),
             saved,
-            saving: Arc::default(),
             runners: TaskTracker::new(),
             plugins_unused: Notify::new(),
             stop,
@@ -163,6 +169,7 @@ impl Worker {
             }
             Change::RemoveConfig(id) => {
                 self.tables.lock().configs.remove(&id);
+                self.shared.changed.notify_one();
             }
         }
     }
@@ -319,7 +326,12 @@ impl Worker {
     }
 
     pub async fn save(&self) -> std::io::Result<()> {
-        let saving = self.saving.clone().lock_owned().await;
+        let mut saving = self.saving.clone().lock_owned().await;
+        let configs: Option<Vec<Config>> = {
+            let configs = &self.tables.lock().configs;
+            let is_saved = configs.len() == saving.len() && configs.keys().all(|id| saving.contains(id));
+            (!is_saved).then(|| configs.values().cloned().collect())
+        };
         let tasks: Vec<(Task, TaskStatus)> = {
             let tables = self.tables.lock();
             let entries = tables.entries.values();
@@ -334,8 +346,16 @@ impl Worker {
         };
         let saved = self.saved.clone();
         tokio::task::spawn_blocking(move || {
-            let _saving = saving;
-            saved.save(&tasks)
+            saved.save(&tasks)?;
+            if let Some(configs) = configs {
+                // On a full disk this must not prevent a restart, which needs only the tasks saved.
+                match saved.save_configs(&configs) {
+                    Ok(()) => *saving = configs.iter().map(|config| config.id.to_string()).collect(),
+                    Err(error) => tracing::warn!(%error, "could not save the configs of this node's tasks"),
+                }
+            }
+            drop(saving);
+            Ok(())
         })
         .await?
     }

@@ -101,6 +101,10 @@ impl Executor for TaskRunner {
         self.images.trust().set_cluster_policy_nonblocking(policy);
     }
 
+    fn allow_keys_on_disk(&self, is_allowed: bool) {
+        self.overlays.allow_saved_key(is_allowed);
+    }
+
     async fn query_image(&self, query: &ImageQuery) -> ImageReport {
         image_reports::respond(self, query).await
     }
@@ -140,6 +144,12 @@ impl Executor for TaskRunner {
 
     async fn can_restart(&self, task: &Task) -> bool {
         start::can_restart(self, task).await
+    }
+
+    async fn disconnection(&self, task: Arc<Task>, announced: Option<String>) -> Option<String> {
+        let overlays = self.overlays.clone();
+        let find = move || networks::disconnection(&overlays, &task, announced.as_deref());
+        tokio::task::spawn_blocking(find).await.ok()?
     }
 
     async fn restart(

@@ -10,7 +10,8 @@ use shoal_node_core_network::overlay::NetworkUpdate;
 use shoal_node_engine::{
     GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, gateway_bridge_request,
 };
-use shoal_raft_objects::{NodeNetwork, Task};
+use shoal_raft_objects::{NetworkEntry, NodeNetwork, Task};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -26,8 +27,20 @@ const EXCHANGE: Duration = Duration::from_millis(300);
 pub async fn apply(overlays: &OverlayNetworks, update: NetworkUpdate) -> Result<(), TaskError> {
     let overlays = overlays.clone();
     let leaves = matches!(&update, NetworkUpdate::Whole(node, _) if node.is_empty());
+    // Not for a change of tasks alone, which has to be cheap.
+    let is_of_network = |entry: &Arc<NetworkEntry>| matches!(**entry, NetworkEntry::Network(_));
+    let saves_key = match &update {
+        NetworkUpdate::Whole(..) => true,
+        NetworkUpdate::Changed(entries) => {
+            entries.is_empty() || entries.values().flatten().any(is_of_network)
+        }
+    };
     let apply = move || {
-        overlays.apply(update)?;
+        let done = overlays.apply(update);
+        if saves_key {
+            overlays.save_key();
+        }
+        done?;
         if leaves { overlays.forget_key() } else { Ok(()) }
     };
     let done = tokio::task::spawn_blocking(apply).await;
@@ -97,6 +110,20 @@ pub async fn wait(overlays: &OverlayNetworks, network: &str) -> Result<OverlayNe
             _ => tokio::time::sleep(LOOK_EVERY).await,
         }
     }
+}
+
+/// Says why a network would not connect the task. `announced` is the key that the other nodes have of this one. Blocks.
+pub fn disconnection(overlays: &OverlayNetworks, task: &Task, announced: Option<&str>) -> Option<String> {
+    let is_unknown = || announced.is_some_and(|key| key != overlays.key());
+    let mut networks = task.networks.iter().map(|on| on.network.as_str());
+    networks.find_map(|id| match overlays.applied(id) {
+        Err(error) => Some(error.message),
+        Ok(Some(network)) if overlays.needs_key(id) && is_unknown() => Some(format!(
+            "network {} is encrypted, and only a manager can give this node's new key to the other nodes",
+            network.name
+        )),
+        Ok(_) => None,
+    })
 }
 
 /// Docker's bridge for the default route of containers on cluster networks. They do not reach each other over it.

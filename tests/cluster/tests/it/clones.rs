@@ -4,11 +4,11 @@ use crate::across_nodes::{has, ok, words};
 use crate::conditions::await_text;
 use crate::problems::await_problem;
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::{Host, run, run_ok};
+use shoal_tests_harness::{Host, Provider, World, run, run_ok};
 use std::process::Command;
 
 /// A new host with the node's key and cluster state. Hosts share a kernel, so it has an engine id of its own.
-fn copy_of(c: &mut Cluster, node: usize) -> Host {
+pub fn copy_of(c: &mut Cluster, node: usize) -> Host {
     let mut copy = c.world.host();
     copy.start();
     c.load_image(&copy);
@@ -140,4 +140,28 @@ fn another_machine_becomes_the_node_by_one_command() {
     c.world.set_link(&c.hosts[1], true);
     c.hosts[1].start();
     await_refused(&c.hosts[1]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn workers_follow_a_copy_of_the_only_manager_only_after_a_take_over() {
+    let mut c = Cluster::form_in(World::on(Provider::Lan), 1, 1, |_| {});
+    let mut copy = copy_of(&mut c, 0);
+    c.sleepers(0, "later", 1, &words("--constraint node.role==worker"));
+    let before = c.pids(1);
+    copy.start();
+    c.hosts[0].stop();
+    // The worker seeks a manager once a second.
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    assert_eq!(c.pids(1), before);
+    await_text("shoal swarm take-over", true, || {
+        ok(&copy, "info -f {{.Warnings}}")
+    });
+
+    c.hosts[0].crash();
+    c.world.set_link(&c.hosts[0], false);
+    run_ok(&mut copy.shoal_command(&words("swarm take-over --force")));
+    await_text(&copy.address, true, || {
+        ok(&c.hosts[1], "info -f {{.Swarm.RemoteManagers}}")
+    });
 }

@@ -10,6 +10,7 @@ use crate::orders::uptime;
 use shoal_node_core_host::task::local_restart::Obstacle;
 use shoal_node_core_host::taskstep::{Act, Report, STARTED};
 use shoal_raft_objects::{Task, TaskState, TaskStatus};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -77,31 +78,46 @@ impl Runner {
         delay: Duration,
     ) -> Option<Confirmation> {
         let (task, files, isolation) = (&wanted.task, &wanted.secrets_and_configs, &self.shared.isolation);
-        let Some(obstacle) = Obstacle::of(task, status, &files.secrets, &files.configs, self.was_continuous)
-        else {
+        let obstacle = Obstacle::of(task, status, &files.secrets, &files.configs, self.was_continuous);
+        if obstacle.is_none() {
             sleep(delay).await;
-            while !(isolation.is_isolated() && self.shared.executor.can_restart(task).await) {
-                sleep(POLL).await;
-            }
-            return None;
-        };
-        let (confirm, mut confirmations) = mpsc::channel(1);
-        let waiting = Waiting {
-            task: task.clone(),
-            obstacle,
-            confirm,
-        };
-        loop {
-            if isolation.is_isolated() {
-                isolation.add_waiting(waiting.clone());
-            }
-            if let Ok(Some(confirmation)) = timeout(POLL, confirmations.recv()).await {
-                if waiting.obstacle == Obstacle::Unconfirmed {
-                    return Some(confirmation);
-                }
-                let _ = confirmation.send(Err(waiting.obstacle.describe(task)));
-            }
         }
+        let (confirm, mut confirmations) = mpsc::channel(1);
+        let mut confirmation: Option<Confirmation> = None;
+        loop {
+            let mut why = None;
+            if isolation.is_isolated() {
+                why = match &obstacle {
+                    None | Some(Obstacle::Unconfirmed) => self.disconnection(task).await,
+                    Some(other) => Some(other.describe(task)),
+                };
+                if why.is_none() && obstacle.is_none() && self.shared.executor.can_restart(task).await {
+                    return None;
+                }
+                if why.is_none() && confirmation.is_some() {
+                    return confirmation;
+                }
+                if let Some(why) = why.clone().or_else(|| Some(obstacle.as_ref()?.describe(task))) {
+                    let (task, confirm) = (task.clone(), confirm.clone());
+                    isolation.add_waiting(Waiting { task, why, confirm });
+                }
+            }
+            if let Some((refused, why)) = confirmation.zip(why) {
+                let _ = refused.send(Err(why));
+            }
+            confirmation = timeout(POLL, confirmations.recv()).await.ok().flatten();
+        }
+    }
+
+    /// A replica that other nodes cannot reach stays down, so that it gets no requests.
+    async fn disconnection(&self, task: &Arc<Task>) -> Option<String> {
+        let announced = self.shared.networks.announced_key(&task.node_id).await;
+        let why = self
+            .shared
+            .executor
+            .disconnection(task.clone(), announced)
+            .await?;
+        Some(format!("task {} waits for a manager: {why}", task.name()))
     }
 
     async fn restart(&mut self, wanted: &Wanted) -> Result<Started, Failure> {

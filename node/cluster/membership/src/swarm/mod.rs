@@ -269,7 +269,13 @@ impl shoal_api_backend::Swarm for Swarm {
         let membership = self.membership().ok_or_else(|| self.no_membership())?;
         let agent = membership.agent().ok_or_else(|| self.no_membership())?.clone();
         let taken = tokio::spawn(async move { agent.take_over().await });
-        taken.await.map_err(Error::internal)?.map_err(Error::conflict)
+        taken
+            .await
+            .map_err(Error::internal)?
+            .map_err(|error| match error {
+                shoal_node_agent::TakeOverError::Waits(why) => Error::conflict(why),
+                failed => Error::unavailable(failed.to_string()),
+            })
     }
 
     fn suggest_manager(&self, node: String, addr: std::net::SocketAddr) -> Result<()> {

@@ -121,6 +121,16 @@ impl Overlays {
         self.path.lock().public_key()
     }
 
+    /// For [`Self::restore_key`] after the next boot.
+    pub fn private_key(&self) -> Key {
+        self.path.lock().private_key()
+    }
+
+    /// Continues with the key of an earlier boot. Call it before anything else.
+    pub fn restore_key(&self, private: Key) {
+        self.path.lock().restore(private);
+    }
+
     /// Returns a descriptor with the private key for the next daemon, unless the kernel keeps that.
     pub fn export_key(&self) -> Result<Option<OwnedFd>> {
         self.path.lock().export()

@@ -8,6 +8,7 @@ mod data_path;
 mod doctor;
 mod names;
 mod records;
+mod saved_key;
 mod underlay;
 
 pub(super) use records::check_endpoint;
@@ -30,6 +31,7 @@ use shoal_node_metrics::{Counter, counter};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
@@ -55,6 +57,7 @@ pub(super) struct State {
     applying: Mutex<()>,
     data_path: data_path::DataPath,
     checks: underlay::Checks,
+    saved_key: saved_key::SavedKey,
     /// The other nodes' addresses, which a new local subnet must avoid. Apart from `now`, because of the order of locks.
     pub node_addresses: Mutex<Vec<Ipv4Addr>>,
 }
@@ -119,10 +122,15 @@ impl Current {
 }
 
 impl State {
-    pub fn open(sid: &str) -> std::result::Result<Self, DriverError> {
+    pub fn open(sid: &str, dir: &Path) -> std::result::Result<Self, DriverError> {
         LazyLock::force(&REPAIRS);
+        let (driver, saved_key) = (Overlays::open(sid)?, saved_key::SavedKey::new(dir));
+        if let Some(private) = saved_key.load(|| saved_key::Machine::this(sid)) {
+            driver.restore_key(private);
+        }
         Ok(Self {
-            driver: Overlays::open(sid)?,
+            driver,
+            saved_key,
             now: Mutex::default(),
             applying: Mutex::default(),
             data_path: Default::default(),
@@ -231,7 +239,15 @@ impl OverlayNetworks {
 
     /// Replaces the key, after the host has left its cluster.
     pub fn forget_key(&self) -> Result<()> {
-        self.0.inner.overlay.driver.forget_key().map_err(Error::internal)
+        self.0
+            .inner
+            .overlay
+            .driver
+            .forget_key()
+            .map_err(Error::internal)?;
+        self.allow_saved_key(false);
+        self.save_key();
+        Ok(())
     }
 
     /// Lists the standalone containers on cluster networks.

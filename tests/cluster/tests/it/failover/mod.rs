@@ -4,6 +4,7 @@ mod clients;
 mod faults;
 mod health;
 mod random;
+mod take_over;
 
 use crate::across_nodes::ok;
 use crate::mixed_builds::{earlier, earlier_is_before_0_4};

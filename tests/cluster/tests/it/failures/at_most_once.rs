@@ -1,9 +1,10 @@
 //! An at-most-once service that writes to a directory which all nodes share.
 
 use crate::across_nodes::ok;
+use crate::clones::copy_of;
 use crate::conditions::await_text;
 use shoal_tests_cluster::{Cluster, IMAGE, rounds};
-use shoal_tests_harness::eventually;
+use shoal_tests_harness::{eventually, run};
 use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::Duration;
@@ -210,4 +211,26 @@ fn a_change_of_role_interrupts_neither_heartbeats_nor_leases() {
         assert!(!log.contains("node is marked down"), "{log}");
     }
     assert_eq!(pids(), before);
+}
+
+#[test]
+#[ignore = "waits for a lease"]
+fn a_take_over_waits_for_the_former_machines_lease() {
+    let mut c = Cluster::form(1, 1);
+    let mut copy = copy_of(&mut c, 1);
+    create_writer(&c, "--label shoal.node-loss.lease=25s");
+    await_writer(&c);
+    c.world.set_link(&c.hosts[1], false);
+    copy.start();
+    let taken = run(&mut copy.shoal_command(&["swarm", "take-over", "--force"]));
+    assert!(taken.status.success(), "{taken:?}");
+    let successor = format!("{}.", copy.name);
+    eventually("the new machine writes", LIMIT, || {
+        let own = read_log(&c)
+            .into_iter()
+            .filter(|line| line.starts_with(&successor));
+        (own.count() >= 10).then_some(())
+    });
+    let said = String::from_utf8_lossy(&taken.stderr);
+    assert!(said.contains("until that lease of 25s has expired"), "{said}");
 }

@@ -1,7 +1,7 @@
 //! A node keeps its own replicas running while it reaches no manager.
 
 use crate::across_nodes::{has, ok, words};
-use crate::mesh::{ask, exec, resolve, servers};
+use crate::mesh::{ask, exec, get, resolve, servers};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, binary, eventually, run_ok};
 use std::collections::BTreeSet;
@@ -219,4 +219,65 @@ fn an_unhealthy_replica_restarts_and_resolves_again() {
         });
     }
     await_restart(host, &sick);
+}
+
+#[test]
+#[ignore = "waits for several timeouts"]
+fn a_replica_with_a_config_starts_after_a_boot() {
+    let mut c = Cluster::form(1, 1);
+    let file = c.hosts[0].dir().join("site");
+    std::fs::write(&file, "value").expect("a file");
+    ok(&c.hosts[0], &format!("config create site {}", file.display()));
+    sleeper(&c, "proxy", "--config site");
+    c.hosts[0].crash();
+    c.hosts[1].shut_down();
+    c.hosts[1].start();
+    let read = eventually("the replica runs", LIMIT, || {
+        exec(&c.hosts[1], "proxy", "cat /site")
+    });
+    assert_eq!(read, "value");
+}
+
+#[test]
+#[ignore = "waits for several timeouts"]
+fn encrypted_networks_work_after_a_boot_without_managers() {
+    let mut c = Cluster::form(1, 2);
+    ok(&c.hosts[0], "network create -d overlay --opt encrypted back");
+    servers(&c, "web", 1, &words(&format!("{ON_SECOND} --network back")));
+    c.sleepers(
+        0,
+        "client",
+        1,
+        &words("--constraint node.hostname==host3 --network back"),
+    );
+    let await_response = |c: &Cluster| {
+        eventually("the other node reaches the replica", LIMIT, || {
+            exec(&c.hosts[2], "client", &get("web", "cgi-bin/who")).filter(|text| text.contains("200 OK"))
+        })
+    };
+    await_response(&c);
+    c.hosts[0].crash();
+    c.hosts[1].shut_down();
+    c.hosts[1].start();
+    await_response(&c);
+
+    c.hosts[1].shut_down();
+    std::fs::remove_file(c.hosts[1].data_root().join("networks/tunnel-key")).expect("the saved key");
+    c.hosts[1].start();
+    await_warning(&c.hosts[1], "network back is encrypted");
+    assert!(running(&c.hosts[1], "web").is_empty());
+    c.hosts[0].start();
+    await_response(&c);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn autolock_keeps_the_tunnels_key_off_a_managers_disk() {
+    let c = Cluster::form(1, 0);
+    ok(&c.hosts[0], "network create -d overlay --opt encrypted back");
+    c.sleepers(0, "web", 1, &words("--network back"));
+    let file = c.hosts[0].data_root().join("networks/tunnel-key");
+    eventually("the key is saved", LIMIT, || file.exists().then_some(()));
+    ok(&c.hosts[0], "swarm update --autolock");
+    eventually("the key is deleted", LIMIT, || (!file.exists()).then_some(()));
 }

@@ -2,8 +2,9 @@
 //! the same protocol spoken by a thread of this daemon. Never anything else: without either there is no key, and without
 //! a key no encrypted network is applied.
 //!
-//! The private key is in this process, and in the kernel's WireGuard or else in memory that the tasks' shims hold: on no disk,
-//! in no message. A daemon that starts again takes it from there, so that the other nodes still know it; else it makes a new one.
+//! The private key is in this process, and in the kernel's WireGuard or else in memory that the tasks' shims hold, and in
+//! no message. A daemon that starts again takes it from there, so that the other nodes still know it. After a boot its caller
+//! may restore it; else it makes a new one.
 
 mod kernel;
 mod translate;
@@ -35,6 +36,8 @@ pub(super) struct Path {
     secret: StaticSecret,
     /// The file in memory by which shims keep that key. Once there is one, no other key is adopted.
     exported: Option<File>,
+    /// The kernel had the key, which the other nodes therefore use.
+    was_kept: bool,
     kind: Kind,
 }
 
@@ -73,6 +76,7 @@ impl Path {
         };
         Ok(Path {
             link,
+            was_kept: kept.is_some(),
             secret: kept.map_or_else(fresh, Ok)?,
             exported: None,
             kind,
@@ -84,6 +88,17 @@ impl Path {
         match self.kind {
             Kind::None => None,
             _ => Some(PublicKey::from(&self.secret).to_bytes()),
+        }
+    }
+
+    pub fn private_key(&self) -> Key {
+        self.secret.to_bytes()
+    }
+
+    /// Continues with the key of an earlier boot, unless the kernel has one.
+    pub fn restore(&mut self, private: Key) {
+        if !self.was_kept {
+            self.secret = StaticSecret::from(private);
         }
     }
 
