@@ -73,6 +73,9 @@ impl VolumeData for VolumeTable {
     }
 
     async fn step(&self, transfer: Transfer, action: TransferAction) -> Result<TransferReport> {
+        let Some(transfer) = self.admit_undo(transfer, &action).await? else {
+            return Ok(TransferReport::default());
+        };
         let (table, (mut session, _)) = (self.clone(), self.sessions.enter(&transfer).await?);
         // The thread holds the session, so a request that is dropped still ends before the next begins.
         blocking(move || table.perform(&transfer, action, &mut session)).await

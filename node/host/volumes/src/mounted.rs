@@ -124,6 +124,7 @@ impl VolumeTable {
     pub async fn mount_all(&self, mounts: &Mounts) -> Result<BTreeMap<String, PathBuf>> {
         self.locks.launched.lock().insert(mounts.container.clone());
         self.check_unlocked(mounts)?;
+        self.note_use(mounts).await;
         let mut places = BTreeMap::new();
         for volume in self.to_mount(mounts) {
             let place = self.mount_for(&volume, &mounts.container).await?;

@@ -73,6 +73,13 @@ impl Volumes {
             let mounts = mount_table().map_err(io("read", "the mount table"))?;
             for found in all.iter_mut().filter(|found| !found.name.starts_with('/')) {
                 found.substitute |= !table.recognize_volume(&found.name, found.empty, &mounts);
+                // A move leaves an empty volume on a disk of its own.
+                if found.substitute
+                    && table.was_moved(&found.name)
+                    && table.has_own_disk_in(&found.name, &mounts)
+                {
+                    (found.removed, found.outgoing) = (true, true);
+                }
             }
             all.retain(|found| removals || !found.substitute);
             for name in unknown.into_iter().filter(|_| removals) {

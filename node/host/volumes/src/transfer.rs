@@ -5,6 +5,7 @@
 
 mod folder;
 mod manifest;
+mod undo;
 
 pub(crate) use folder::clear;
 
@@ -167,6 +168,9 @@ impl VolumeTable {
             }
             TransferAction::Reserve(original) if mark != own(Mark::Incoming) => {
                 *session = Session::default();
+                if mark != own(Mark::Arrived) {
+                    self.make_way(name)?;
+                }
                 self.reserve(name, original, own(Mark::Incoming))?;
             }
             TransferAction::Activate if mark == own(Mark::Incoming) => {
@@ -179,7 +183,7 @@ impl VolumeTable {
             TransferAction::Release if mark == own(Mark::Outgoing) => self.set_mark(name, None)?,
             TransferAction::Discard if mark == own(Mark::Incoming) => self.remove_locked(name)?,
             // The move was undone while it unlocked the copy.
-            TransferAction::Discard if mark == own(Mark::Arrived) && !self.was_used(name) => {
+            TransferAction::Discard if mark == own(Mark::Arrived) && !self.was_used(transfer) => {
                 self.remove_locked(name)?
             }
             TransferAction::Delete if mark == own(Mark::Outgoing) => {
@@ -258,14 +262,6 @@ impl VolumeTable {
             session.end(pass, received.map_err(interrupted))
         })?;
         tokio::join!(work, feed).0
-    }
-
-    /// Whether a container has started with the volume since it was created.
-    fn was_used(&self, name: &str) -> bool {
-        let since = self.created_at(name);
-        self.containers_with(name)
-            .iter()
-            .any(|user| user.state.started_at > since)
     }
 
     pub(super) fn created_at(&self, name: &str) -> Time {
@@ -354,6 +350,21 @@ impl VolumeTable {
             }
         }
         Ok(())
+    }
+
+    /// On the standby's node, keeps the files that are in the way as a version, like a failover.
+    fn make_way(&self, name: &str) -> Result<()> {
+        if self.standby_data(name).is_none()
+            || self.stored(name).is_err()
+            || !self.has_files(name)?
+            || self.containers_with(name).iter().any(|user| !user.is_task)
+        {
+            return Ok(());
+        }
+        self.check_idle(name)?;
+        self.check_not_pending(name)?;
+        let names = [name.to_owned()];
+        self.keep_locked(&names, self.free_time(&names, seconds()), KeptCopy::OUTDATED)
     }
 
     fn reserve(&self, name: &str, original: TransferReport, mark: Option<Mark>) -> Result<()> {

@@ -143,7 +143,7 @@ impl VolumeTable {
         })
     }
 
-    fn read_part<T: DeserializeOwned + Default>(&self, name: &str, part: &str) -> Result<T> {
+    pub(crate) fn read_part<T: DeserializeOwned + Default>(&self, name: &str, part: &str) -> Result<T> {
         let path = self.directory().join(name).join(part);
         let text = file::read(&path, PART_BYTES_MAX).map_err(io("read", path.display()))?;
         // A damaged file proves no version.
@@ -152,7 +152,7 @@ impl VolumeTable {
             .unwrap_or_default())
     }
 
-    fn write_part(&self, name: &str, part: &str, value: &impl Serialize) -> Result<()> {
+    pub(crate) fn write_part(&self, name: &str, part: &str, value: &impl Serialize) -> Result<()> {
         let path = self.directory().join(name).join(part);
         let text = serde_json::to_vec(value).map_err(|e| failed("encode a version", e))?;
         file::replace(&path, &text, 0o600).map_err(io("write", path.display()))

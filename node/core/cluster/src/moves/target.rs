@@ -153,6 +153,12 @@ fn check_absent(
         CopyState::Removed | CopyState::Reserved => return Ok(()),
         // The node fills it if it has a disk of its own, and otherwise refuses.
         _ if is_vacant(state, name, node) => return Ok(()),
+        // The node keeps it as a version, as in a failover.
+        CopyState::Outdated | CopyState::Released | CopyState::Found
+            if crate::standby::is_held_by(state, &volume.source, &source.id, node) =>
+        {
+            return Ok(());
+        }
         CopyState::Outdated => "is outdated".to_owned(),
         CopyState::Released => "was released".to_owned(),
         _ => format!("may have other data: {}", describe(state, copy)),

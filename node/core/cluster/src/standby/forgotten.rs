@@ -10,8 +10,12 @@ use shoal_raft_store::State;
 /// The most epochs or generations that a report can add, so that none exhausts the numbers.
 const FORGOTTEN_MAX: u64 = 1 << 16;
 
-pub(super) fn is_claim(record: &Standby, report: &StandbyReport) -> bool {
-    report.duty == Duty::Send && (1..=FORGOTTEN_MAX).contains(&report.epoch.saturating_sub(record.epoch))
+pub(super) fn is_claim(record: &Standby, node: &NodeId, report: &StandbyReport) -> bool {
+    // An owner gets the order to send only after its activation.
+    let is_activated = matches!(record.phase, Phase::Activating { .. })
+        && (node, report.epoch) == (&record.owner, record.epoch);
+    report.duty == Duty::Send
+        && (is_activated || (1..=FORGOTTEN_MAX).contains(&report.epoch.saturating_sub(record.epoch)))
 }
 
 /// Continues with exactly the claimed epoch: the node follows no earlier one, and the owner of a later one still prevails.

@@ -38,7 +38,7 @@ use shoal_api_types::swarm::StandbyProblemKind::{
     self, SourceBehind, SourceFailed, SourceMissing, SourceRecreated,
 };
 use shoal_raft_objects::standby::{Phase, StandbyCopy, Versions};
-use shoal_raft_objects::{ConditionKind, NodeId, ReplicaMove, Standby, Write};
+use shoal_raft_objects::{ConditionKind, FeatureLevel, Node, NodeId, ReplicaMove, Standby, Write};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -51,6 +51,12 @@ pub(crate) fn owned_by<'a>(state: &'a State, node: &'a NodeId) -> impl Iterator<
 /// The record of this copy of a volume.
 pub(crate) fn of_volume<'a>(state: &'a State, name: &str, node: &'a NodeId) -> Option<&'a Arc<Standby>> {
     owned_by(state, node).find(|record| record.volumes.iter().any(|own| own == name))
+}
+
+/// Whether `node` is the standby of this volume of `owner`, and sets a volume aside that is in the way of a move.
+pub(crate) fn is_held_by(state: &State, name: &str, owner: &NodeId, node: &Node) -> bool {
+    let copy = of_volume(state, name, owner).and_then(|record| record.copy.as_ref());
+    copy.is_some_and(|copy| copy.node == node.id) && node.description.feature_level() >= FeatureLevel::V8
 }
 
 /// Whether a promotion has recorded the volume on `node`, which may not have published it yet.

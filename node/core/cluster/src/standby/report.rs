@@ -18,7 +18,7 @@ pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) ->
     let Some(stored) = state.standby(&report.id) else {
         return Vec::new();
     };
-    if forgotten::is_claim(stored, report) {
+    if forgotten::is_claim(stored, node, report) {
         return forgotten::settle(state, stored, node, report, now);
     }
     let mut orders = orders::of_record(state, stored, node).into_iter();

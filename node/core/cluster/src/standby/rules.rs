@@ -31,10 +31,14 @@ impl Peer {
 /// Whether `saved` makes this node an owner, and `received` does not show that the managers still know its epoch. It may then be
 /// the only evidence of a promotion, so the node reports it first, and follows no order of an earlier epoch.
 pub fn may_be_forgotten(saved: &StandbyOrder, received: &[StandbyOrder]) -> bool {
+    // Managers that still wait for the activation would undo the promotion.
+    let is_known = |order: &StandbyOrder| {
+        order.epoch > saved.epoch || (order.epoch == saved.epoch && order.duty != Duty::Activate)
+    };
     saved.duty == Duty::Send
         && !received
             .iter()
-            .any(|order| order.id == saved.id && order.epoch >= saved.epoch)
+            .any(|order| order.id == saved.id && is_known(order))
 }
 
 /// Whether the standby may begin a round, and later commit it.

@@ -60,6 +60,11 @@ impl VolumeTable {
             TransferAction::Reserve(original) if is_enclosed => {
                 create(path, original.folder.unwrap_or_default().is_file)?
             }
+            TransferAction::Reserve(_) if has(path, &arrived) => {
+                return Err(Error::conflict(format!(
+                    "host path {path} has already moved to this node"
+                )));
+            }
             TransferAction::Reserve(original) if !has(path, &incoming) => {
                 *session = Session {
                     attended: Some(Instant::now()),
@@ -82,7 +87,8 @@ impl VolumeTable {
             TransferAction::Delete | TransferAction::SeedStandby(_) => {
                 *session = Session::default();
                 if let Some(folder) = self.open_folder(path)? {
-                    self.claim(path, outgoing, &folder.metadata)?;
+                    // Without the move's id, so that no undo of the move removes it.
+                    self.claim(path, Mark::retired(), &folder.metadata)?;
                 }
             }
             _ => {}
@@ -101,7 +107,9 @@ impl VolumeTable {
                 table.check_no_writer(&transfer.volume)?;
                 // A folder has to be able to leave a full disk. The end of the move marks it again.
                 let mark = Mark::Outgoing(transfer.move_id.clone());
-                if let Err(error) = table.claim(&transfer.volume, mark, &folder.metadata) {
+                if !table.is_given_away(&transfer.volume)
+                    && let Err(error) = table.claim(&transfer.volume, mark, &folder.metadata)
+                {
                     tracing::warn!(volume = transfer.volume, %error, "could not mark a moved host path");
                 }
             }
@@ -286,7 +294,7 @@ impl VolumeTable {
             .or_else(|_| file::remove(&self.claim_file(path)).map_err(io("unmark", path)))
     }
 
-    fn claim_of(&self, path: &str) -> Option<Mark> {
+    pub(super) fn claim_of(&self, path: &str) -> Option<Mark> {
         let claim: Claim =
             serde_json::from_slice(&file::read(&self.claim_file(path), CLAIM_BYTES_MAX).ok()??).ok()?;
         let found = fs::metadata(path).ok()?;

@@ -1,6 +1,7 @@
 //! The volumes of a node, on a real directory, with stand-ins for containers, plugins and managers.
 
 mod cleanup;
+mod moves;
 mod naming;
 mod restore;
 mod standby;
