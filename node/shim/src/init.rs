@@ -18,6 +18,11 @@ const OWN: [i32; 9] = [
 ];
 
 pub fn run() -> i32 {
+    if (shoal_node_drivers_shim::IDLE_INIT.split_once('='))
+        .is_some_and(|(name, value)| std::env::var_os(name).is_some_and(|set| set == value))
+    {
+        return idle();
+    }
     let mut args: Vec<OsString> = std::env::args_os().skip(1).collect();
     if args.first().is_some_and(|first| first == "--") {
         args.remove(0);
@@ -55,6 +60,21 @@ pub fn run() -> i32 {
         exec(program, &args, &before);
     }
     serve(child, &wanted)
+}
+
+/// Keeps a container without a command alive for its execs. When it is terminated, they get the grace period to end.
+fn idle() -> i32 {
+    pause();
+    // In another PID namespace, the other processes are not the container's.
+    if std::process::id() == 1 {
+        let mut signal = libc::SIGTERM;
+        // SAFETY: takes numbers only.
+        while unsafe { libc::kill(-1, signal) } == 0 {
+            signal = 0;
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
+    }
+    0
 }
 
 /// Process 1 of a pod that shares its PID namespace: reaps orphans until it is terminated.

@@ -34,6 +34,7 @@ pub mod mesh;
 pub mod moves;
 mod network_entries;
 pub mod node_loss;
+pub mod one_off;
 pub mod orchestrator;
 pub mod port_options;
 mod reaper;

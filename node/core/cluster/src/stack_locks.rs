@@ -6,10 +6,13 @@
 use shoal_api_types::swarm::{LockAction, STACK_LOCK_LEASE, StackLockRequest};
 use shoal_raft_objects::Time;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 const LOCKS_MAX: usize = 4096;
 /// In bytes, of a stack's name, a token and a holder.
 const TEXT_MAX: usize = 200;
+/// A one-off command outlives its lease by this, so that a short outage does not end a migration.
+const RUN_GRACE: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub struct StackLocks {
@@ -50,11 +53,12 @@ impl StackLocks {
         if !is_valid(stack) || !is_valid(&token) || holder.len() > TEXT_MAX {
             return Err(Refusal::Invalid);
         }
+        let key = key(stack, &token);
         if self.term.take_if(|(known, _)| *known != term).is_some() {
             self.locks.clear();
         }
         let (_, since) = *self.term.get_or_insert((term, now));
-        let until = match (self.locks.get(stack), action) {
+        let until = match (self.locks.get(&key), action) {
             (Some(lock), LockAction::Release) if lock.token == token => now,
             (Some(_), LockAction::Release) => return Ok(()),
             (None, LockAction::Release) => now,
@@ -75,7 +79,7 @@ impl StackLocks {
             token
         };
         let holder = holder.replace(char::is_control, " ");
-        self.locks.insert(stack.into(), Lock { token, holder, until });
+        self.locks.insert(key, Lock { token, holder, until });
         if self.locks.len() > LOCKS_MAX
             && let Some((oldest, _)) = self.locks.iter().min_by_key(|(_, lock)| lock.until)
         {
@@ -84,13 +88,27 @@ impl StackLocks {
         }
         Ok(())
     }
+
+    /// Whether the lease with this token was released, or has not been renewed for long. This leader's term began at `since`.
+    pub(crate) fn is_abandoned(&self, stack: &str, token: &str, since: Time, now: Time) -> bool {
+        let lock = self.locks.get(&key(stack, token));
+        let end = lock.map_or(since, |lock| lock.until.max(since));
+        lock.is_some_and(|lock| lock.token.is_empty()) || now >= end.after(RUN_GRACE)
+    }
+}
+
+/// Each one-off command has a lease of its own, beside the stack's lock.
+fn key(stack: &str, token: &str) -> String {
+    match token.starts_with(crate::one_off::TOKEN_PREFIX) {
+        true => format!("{stack}/{token}"),
+        false => stack.into(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use LockAction::{Release, Renew, Take, Wait};
-    use std::time::Duration;
 
     /// Each row has a term, a second, a token, an action and whether it is granted.
     fn play(rows: &[(u64, u64, &str, LockAction, bool)]) {
@@ -124,6 +142,33 @@ mod tests {
             (1, 19, "b", Renew, false),
             (1, 19, "c", Wait, true),
         ]);
+    }
+
+    #[test]
+    fn a_one_off_lease_locks_nothing_and_ends() {
+        let (run, other) = ("one-off:a", "one-off:b");
+        play(&[
+            (1, 0, run, Take, true),
+            (1, 1, "a", Take, true),
+            (1, 2, other, Take, true),
+        ]);
+        let at = |second| Time::ZERO.after(Duration::from_secs(second));
+        let mut locks = StackLocks::default();
+        for (token, action) in [(run, Take), (other, Release)] {
+            let request = StackLockRequest {
+                action,
+                token: token.into(),
+                holder: String::new(),
+            };
+            locks.apply("shop", request, 1, at(100)).unwrap();
+        }
+        let is_abandoned = |token, since, now| locks.is_abandoned("shop", token, at(since), at(now));
+        assert!(!is_abandoned(run, 0, 129) && is_abandoned(run, 0, 130));
+        assert!(is_abandoned(other, 0, 100));
+        // A new leader waits for renewals first.
+        for token in [run, "one-off:unknown"] {
+            assert!(!is_abandoned(token, 200, 219) && is_abandoned(token, 200, 220));
+        }
     }
 
     #[test]

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Lease;
 
+/// With this in its environment, the shim as an init starts no command, and waits to be terminated. `shoal stack run` sets it.
+pub const IDLE_INIT: &str = "SHOAL_INIT_IDLE=1";
+
 /// The description of one container start, handed to the shim over an inherited descriptor.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Launch {

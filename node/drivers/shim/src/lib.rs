@@ -30,7 +30,7 @@ mod mutated;
 pub use client::{Error, ExecHandle, Found, FreezeState, Hold, Launcher, Shim, raise_descriptors};
 pub use exit::{Exit, FALLBACK_EXIT_NAME, read_exit, write_exit};
 pub use freezer::{FREEZER_SOCKET_NAME, FreezerReply, FreezerRequest};
-pub use launch::{CgroupName, Launch, LogTarget, Netns, Rootfs, Runtime};
+pub use launch::{CgroupName, IDLE_INIT, Launch, LogTarget, Netns, Rootfs, Runtime};
 pub use lease::{LEASE_EXPIRED, LEASE_SOCKET_NAME, Lease, boot_time};
 pub use message::{
     Attach, ECHO_FDS, Exec, LogState, Message, Notice, Reply, Request, Running, SOCKET_NAME, STATE_NAME,

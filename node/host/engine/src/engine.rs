@@ -239,6 +239,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         cdi_dirs: config.cdi_dirs.clone(),
         init: Init {
             program: config.init_bin.clone().unwrap_or_else(|| config.shim_bin.clone()),
+            own: config.shim_bin.clone(),
             default: config.defaults.init,
         },
     };

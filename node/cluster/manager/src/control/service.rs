@@ -381,6 +381,7 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
     let new_labels = labels::check_service(spec, old)?;
     validate::service(&new_labels).map_err(|e| invalid_argument(&e.to_string()))?;
     require_ingress(state, spec, old)?;
+    shoal_node_core_cluster::one_off::check(state, spec).map_err(|why| invalid_argument(&why))?;
     closed_ports::check(state, spec, old).map_err(|why| invalid_argument(&why))?;
     service_actions::check_labels(state, spec, old)?;
     validate::protection(spec, old).map_err(|e| invalid_argument(&e.to_string()))?;

@@ -3,6 +3,7 @@
 mod addresses;
 mod decide;
 mod decision_log;
+mod one_offs;
 mod peer_health;
 mod probes;
 mod reverted_logs;
@@ -46,6 +47,7 @@ pub(crate) async fn run(manager: Arc<Manager>, certificates: Option<Arc<dyn Lead
                 manager
                     .stop
                     .run_until_cancelled(crate::volumes::background::run(&manager)),
+                over.run_until_cancelled(one_offs::run(&manager)),
                 reverted_logs::run(&manager, over.clone()),
                 roles::run(&manager, over.clone()),
                 peer_health::run(&manager, over.clone())

@@ -15,7 +15,7 @@ use crate::state::{EXIT, Record, Registry, Run};
 use crate::volumes::VolumeTable;
 use shoal_node_core_host::ocispec::{Device, Input, Mount, Namespaces, Ns, Process, Rights, Shm};
 use shoal_node_core_host::{devices as device_words, env};
-use shoal_node_drivers_shim::Rootfs;
+use shoal_node_drivers_shim::{IDLE_INIT, Rootfs};
 use shoal_node_networks::NetworkTable;
 use shoal_node_os::layers::Layers;
 use std::collections::BTreeMap;
@@ -42,6 +42,8 @@ pub struct Preparer {
 /// The program of `--init`.
 pub struct Init {
     pub program: PathBuf,
+    /// The shim, which alone can stay idle.
+    pub own: PathBuf,
     /// Containers that do not say get it too.
     pub default: bool,
 }
@@ -182,10 +184,12 @@ impl Preparer {
             readonly_rootfs: host.readonly_rootfs,
             writable_cgroups: seccomp::switch(&host.security_opt, "writable-cgroups"),
             shm: self.shm(record, &namespaces)?,
-            init: host
-                .init
-                .unwrap_or(self.init.default)
-                .then(|| self.init.program.clone()),
+            init: host.init.unwrap_or(self.init.default).then(|| {
+                match record.config.env.iter().any(|item| item == IDLE_INIT) {
+                    true => self.init.own.clone(),
+                    false => self.init.program.clone(),
+                }
+            }),
             resources: self.groups.resources(record)?,
             device_rules: rules.collect::<Result<_, String>>().map_err(invalid)?,
             devices,
