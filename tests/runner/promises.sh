@@ -12,7 +12,7 @@ promises=(
   'tests/sim long_random_runs plane::failover plane::remedies random_outages'
   # Data
   'tests/cluster data:: points::databases backup_jobs::faults compose::recovery:: rootless_nodes::data sequences::long_'
-  'tests/cluster postgres_in_a_project_folder an_interrupted_deploy_is_finished no_cut_stream_succeeds only_its_approved_jobs'
+  'tests/cluster postgres_in_a_project_folder compose::verbs:: an_interrupted_deploy_is_finished no_cut_stream_succeeds only_its_approved_jobs'
   'tests/sim plane::operators plane::moves'
   'node/drivers/archive clones_keep'
   'node/host/volumes a_power_cut'

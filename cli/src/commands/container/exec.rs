@@ -57,11 +57,17 @@ async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
     let path = format!("/containers/{}/exec", object(m, "name")?);
     let created: Json = s.client.submit(&path, &body).await?;
     let id = created["Id"].text();
-    let mut start = json!({"Detach": detach, "Tty": tty});
     if detach {
+        let start = json!({"Detach": true, "Tty": tty});
         s.client.post_json(&format!("/exec/{id}/start"), &start).await?;
         return Ok(0);
     }
+    Ok(start_attached(s, id, stdin, tty).await?.unwrap_or(0))
+}
+
+/// Returns the exec's exit status, or None if the user has detached from it.
+pub async fn start_attached(s: &Session, id: &str, stdin: bool, tty: bool) -> Result<Option<u8>> {
+    let mut start = json!({"Detach": false, "Tty": tty});
     if let (true, Some((rows, columns))) = (tty, size()) {
         start["ConsoleSize"] = json!([rows, columns]);
     }
@@ -83,5 +89,6 @@ async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
         .context("could not get the command's exit status")?;
     // Only the detach keys end the stream of a running process.
     ensure!(info["Running"] != true || (tty && stdin), INCOMPLETE);
-    Ok(u8::try_from(info["ExitCode"].as_i64().unwrap_or(0) & 0xff).unwrap_or(1))
+    let status = u8::try_from(info["ExitCode"].as_i64().unwrap_or(0) & 0xff).unwrap_or(1);
+    Ok((info["Running"] != true).then_some(status))
 }

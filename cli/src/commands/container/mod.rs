@@ -4,7 +4,7 @@ mod api_socket;
 mod attach;
 mod checkpoint;
 pub mod cp;
-mod exec;
+pub mod exec;
 mod id_file;
 pub mod inspect;
 pub mod logs;

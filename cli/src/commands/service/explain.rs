@@ -61,7 +61,7 @@ pub fn leaf() -> Leaf {
     }
 }
 
-pub(super) async fn fetch(s: &Session, service: &str) -> Result<ServiceExplanation> {
+pub async fn fetch(s: &Session, service: &str) -> Result<ServiceExplanation> {
     Ok(s.client.get(&format!("/services/{service}/explain")).await?)
 }
 

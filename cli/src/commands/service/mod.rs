@@ -1,7 +1,7 @@
 //! `shoal service …`.
 
 mod converge;
-mod explain;
+pub(super) mod explain;
 mod image_origin;
 pub mod lists;
 mod logs;

@@ -10,7 +10,7 @@ use shoal_api_client::{Body, Error};
 use shoal_api_types::access::Role;
 use shoal_api_types::labels::VOLUME_LEAVE;
 use shoal_api_types::swarm::{Service, ServiceSpec, Task};
-use shoal_node_core_compose::{Cluster, STACK_LABEL};
+use shoal_node_core_compose::{Cluster, STACK_LABEL, one_off};
 use std::time::{Duration, Instant};
 
 /// Covers an election, and a restart of the daemon.
@@ -92,9 +92,10 @@ pub async fn objects<T: DeserializeOwned>(s: &Session, path: &str, stack: &str) 
     Ok(s.client.get(&filtered(path, &[filter(stack)])?).await?)
 }
 
-/// Fails if there are none.
+/// Without the temporary ones of `stack run`. Fails if there are none.
 pub async fn services(s: &Session, stack: &str) -> Result<Vec<Service>> {
-    let services = objects(s, "/services", stack).await?;
+    let mut services: Vec<Service> = objects(s, "/services", stack).await?;
+    services.retain(|service| !one_off::is_one_off(&service.spec));
     ensure!(!services.is_empty(), "nothing found in stack: {stack}");
     Ok(services)
 }

@@ -15,6 +15,10 @@ pub fn stack_arg(command: Command) -> Command {
 
 pub fn project_args(command: Command) -> Command {
     stack_arg(command).args([
+        Arg::new("services")
+            .value_name("SERVICE")
+            .num_args(1..)
+            .help("Only these services, with their networks, secrets, configs and files; the others are not built, changed or started"),
         many(
             "compose-file",
             "Compose file, or - for standard input (default: as for docker compose)",
@@ -50,21 +54,21 @@ pub fn project_args(command: Command) -> Command {
         )
         .value_parser(["always", "changed", "never"]),
         switch("allow-pending", "Allow tasks that no node can run yet"),
+        switch("allow-unset", "Let variables that are not set blank the values that are deployed"),
         switch("quiet", "Hide progress and informational messages").short('q'),
     ])
 }
 
 pub fn wait_args(command: Command) -> Command {
+    command.arg(detach()).arg(timeout_arg(
+        "Fail if waiting for another deploy, a running job or the services takes longer than this, such as 10m",
+    ))
+}
+
+pub fn timeout_arg(help: &'static str) -> Arg {
     let duration =
         |text: &str| shoal_api_types::durations::parse(text).ok_or("it should be a duration such as 10m");
-    command.arg(detach()).arg(
-        one(
-            "timeout",
-            "duration",
-            "Fail if waiting for another deploy, a running job or the services takes longer than this, such as 10m",
-        )
-        .value_parser(duration),
-    )
+    one("timeout", "duration", help).value_parser(duration)
 }
 
 pub fn timeout(m: &ArgMatches) -> Option<Duration> {

@@ -2,13 +2,13 @@
 
 use super::lock::Lock;
 use super::project::Project;
-use super::{api, changes, files, images, manage, selinux, volumes, watch};
+use super::{api, changes, files, images, pruning, selinux, volumes, watch};
 use crate::commands::image::args::auth;
 use crate::commands::ingress::routes;
 use crate::commands::service::stopping;
 use crate::leaf::Session;
-use crate::parse::{filtered, on, text};
-use anyhow::{Context, Result, ensure};
+use crate::parse::{filtered, list, on, text};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
 use shoal_api_types::labels::{HTTP_HOST, HTTP_TLS, VOLUME_LEAVE};
@@ -17,7 +17,8 @@ use shoal_node_core_access::confine::host_access;
 use shoal_node_core_access::http::check_domains;
 use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::{
-    Action, Cluster, ContentKind, Finding, Findings, Plan, Stack, Step, fit, jobs, plan, translate, undo,
+    Action, Cluster, ContentKind, Finding, Findings, Plan, Stack, Step, fit, jobs, plan, removal, selection,
+    translate, undo, unset,
 };
 use std::collections::BTreeSet;
 
@@ -72,7 +73,7 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
             format!(
                 "Stack {} is deployed: {count} of {} services changed",
                 stack.name,
-                stack.services.len()
+                stack.selected().count()
             ),
         ),
     }
@@ -87,8 +88,7 @@ fn renewed_certificates<'a>(stack: &'a Stack, before: &Cluster, after: &Cluster)
             .map(|secret| secret.id.clone())
     };
     stack
-        .services
-        .iter()
+        .selected()
         .filter_map(|service| service.spec.labels.get(HTTP_TLS)?.strip_prefix("secret:"))
         .filter(|name| id(before, name).is_some_and(|old| Some(old) != id(after, name)))
         .collect()
@@ -96,8 +96,7 @@ fn renewed_certificates<'a>(stack: &'a Stack, before: &Cluster, after: &Cluster)
 
 fn has_routes(stack: &Stack) -> bool {
     stack
-        .services
-        .iter()
+        .selected()
         .any(|service| service.spec.labels.contains_key(HTTP_HOST))
 }
 
@@ -117,11 +116,42 @@ pub async fn load(s: &Session, m: &ArgMatches, project: &Project) -> Result<(Sta
     }
     let (mut stack, mut findings) = translate(&project.document, &project.name, &cluster.nodes, project);
     selinux::drop_unless_admin(s, &mut stack, &cluster, &mut findings).await?;
-    report(m, &findings)?;
+    if !findings.refusals.is_empty() {
+        report(m, &findings)?;
+    }
     stack.target = api::retry(async || volumes::target(s, m, &stack.name).await).await?;
+    selection::select(&mut stack, list(m, "services")).map_err(|why| anyhow!(why))?;
+    ensure!(
+        stack.target.only.is_empty() || !on(m, "prune"),
+        "--prune needs a deploy of the whole stack: name no service"
+    );
+    selection::drop_other_notes(&stack, &mut findings);
+    if !on(m, "allow-unset") {
+        findings.refusals.extend(blanked(project, &stack, &cluster));
+    }
+    report(m, &findings)?;
     let (outbox, findings) = files::attach(s, m, project, &mut stack, &mut cluster).await?;
     report(m, &findings)?;
+    report(m, &selection::narrow(&mut stack, &cluster))?;
     Ok((stack, cluster, outbox))
+}
+
+/// The deployed values that unset variables would blank.
+fn blanked(project: &Project, stack: &Stack, cluster: &Cluster) -> Vec<Finding> {
+    if cluster.services_of(&stack.name).next().is_none() {
+        return Vec::new();
+    }
+    let marked = project.marked();
+    let marked = marked
+        .iter()
+        .map(|document| translate(document, &stack.name, &cluster.nodes, project).0);
+    unset::check(
+        &project.document,
+        stack,
+        &marked.collect::<Vec<_>>(),
+        &project.unset,
+        cluster,
+    )
 }
 
 async fn read(s: &Session, stack: &Stack) -> Result<(Cluster, Vec<Task>)> {
@@ -286,23 +316,18 @@ async fn write_services(
 ) -> Result<Vec<Watched>> {
     let (cluster, tasks) = read(s, stack).await?;
     let plan = plan(stack, &cluster, &tasks, on(m, "prune"));
-    for service in &plan.pruned {
-        let removed = s.client.delete(&format!("/services/{}", service.id)).await;
-        removed.with_context(|| format!("could not remove the service {}", service.spec.name))?;
-        say(m, changes::removed("service", &service.spec.name));
-    }
-    if !plan.pruned.is_empty() {
-        let blocks = |task: &Task| {
-            task.spec.mounts().next().is_some()
-                && plan.pruned.iter().any(|service| service.id == task.service_id)
-        };
-        manage::await_stopped(s, &stack.name, blocks).await?;
-    }
+    let mut pruned = plan.pruned.clone();
     for step in &plan.steps {
         // A job that was waiting for its dependencies may have started during the writes.
         if step.spec.mode.is_job() && matches!(step.action, Action::RunAgain | Action::Retry) {
             watch::until_jobs_end(s, m, &stack.name, &[step.spec.name.clone()].into()).await?;
         }
+        let is_in_the_way = |old: &mut &Service| {
+            (step.action != Action::Keep || step.deployed.is_some_and(|own| own.stopped))
+                && removal::must_precede(old, &step.spec)
+        };
+        let replaced: Vec<&Service> = pruned.extract_if(.., is_in_the_way).collect();
+        pruning::make_room(s, m, &stack.name, &replaced, &cluster.nodes).await?;
         if step.action != Action::Keep && written.insert(step.spec.name.clone()) {
             say(m, changes::headline(step));
         }
@@ -317,10 +342,15 @@ async fn write_services(
             true => auth(step.service.image()),
             false => HeaderMap::new(),
         };
-        write_service(s, step, login)
-            .await
-            .with_context(|| format!("services.{}: could not write the service", step.service.key))?;
+        if let Err(error) = write_service(s, step, login).await {
+            pruning::undo(s, &replaced, &error).await;
+            return Err(error.context(format!(
+                "services.{}: could not write the service",
+                step.service.key
+            )));
+        }
     }
+    pruning::remove(s, m, &pruned).await?;
     let watch = |step: &Step<'_>| Watched::of_deploy(&step.spec, written.contains(&step.spec.name));
     Ok(plan.steps.iter().map(watch).collect())
 }

@@ -18,7 +18,7 @@ use shoal_api_client::{Body, Target};
 use shoal_api_types::Timestamp;
 use shoal_api_types::stack_images::scoped_name;
 use shoal_api_types::swarm::ServiceExplanation;
-use shoal_node_core_compose::{Build, Service, Stack, images};
+use shoal_node_core_compose::{Build, Service, Stack, images, selection};
 use std::collections::BTreeMap;
 use std::process::Stdio;
 
@@ -35,7 +35,16 @@ pub async fn resolve(
     let local = &api::retry(async || LocalImages::open(s, is_admin).await).await?;
     // A deployer's builds are confined to the stack.
     let scope = (!is_admin).then_some(stack.name.as_str());
-    for service in &mut stack.services {
+    let needed = stack
+        .services
+        .iter()
+        .filter(|service| selection::needs_build(stack, service));
+    let needed: Vec<String> = needed.map(|service| service.key.clone()).collect();
+    for service in stack
+        .services
+        .iter_mut()
+        .filter(|service| needed.contains(&service.key))
+    {
         let Some(build) = &service.build else { continue };
         let quiet = on(m, "quiet");
         service.exact_image = if on(m, "no-build") {
@@ -77,7 +86,7 @@ pub async fn resolve(
     for service in stack
         .services
         .iter_mut()
-        .filter(|service| service.build.is_none())
+        .filter(|service| service.build.is_none() && stack.target.includes(service))
     {
         let name = service.image();
         if let Some(id) = built.get(name.trim_end_matches(":latest")) {
@@ -88,7 +97,11 @@ pub async fn resolve(
             service.exact_image = api::retry(async || rebuilt(s, local, service).await).await?;
         }
     }
-    for service in &mut stack.services {
+    for service in stack
+        .services
+        .iter_mut()
+        .filter(|service| stack.target.includes(service))
+    {
         let was_built = !on(m, "no-build") && built.contains_key(service.image().trim_end_matches(":latest"));
         if !was_built
             && let Some(stored) = api::retry(async || stored_spelling(s, local, service).await).await?

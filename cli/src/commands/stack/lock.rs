@@ -31,10 +31,25 @@ pub struct Lock {
 impl Lock {
     /// Waits while another command has it.
     pub async fn take(s: &Session, m: &ArgMatches, stack: &str, command: &str) -> Result<Lock> {
+        Self::with_token(s, m, stack, command, format!("{:x}", rand::random::<u128>())).await
+    }
+
+    /// The lease that keeps the service of `stack run`. It makes no other command wait.
+    pub async fn for_run(s: &Session, m: &ArgMatches, stack: &str, token: String) -> Result<Lock> {
+        Self::with_token(s, m, stack, "run", token).await
+    }
+
+    async fn with_token(
+        s: &Session,
+        m: &ArgMatches,
+        stack: &str,
+        command: &str,
+        token: String,
+    ) -> Result<Lock> {
         let mut lock = Lock {
             client: s.client.clone(),
             stack: stack.into(),
-            token: format!("{:x}", rand::random::<u128>()),
+            token,
             holder: format!(
                 "`stack {command}` (process {} on {})",
                 std::process::id(),

@@ -1,7 +1,7 @@
 //! `stack ls`, `ps`, `services` and `rm`, which find a stack by its label, whichever tool deployed it.
 
 use super::lock::Lock;
-use super::{api, changes, project};
+use super::{api, changes, deletion, project};
 use crate::commands::service::{ls, tasks};
 use crate::exit::error_message;
 use crate::format::{Column, lists};
@@ -92,7 +92,11 @@ pub async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
 }
 
 async fn remove_stack(s: &Session, m: &ArgMatches, stack: &str) -> Result<u8> {
-    let (mut status, mut found) = (0, false);
+    let volumes = match on(m, "volumes") {
+        true => deletion::choose(s, m, stack).await?,
+        false => Vec::new(),
+    };
+    let (mut status, mut found) = (0, !volumes.is_empty());
     for kind in ["service", "secret", "config", "network"] {
         let objects: Vec<Json> =
             api::retry(async || api::objects(s, &format!("/{kind}s"), stack).await).await?;
@@ -107,10 +111,17 @@ async fn remove_stack(s: &Session, m: &ArgMatches, stack: &str) -> Result<u8> {
     if !found {
         eprintln!("nothing found in stack: {stack}");
     }
-    if !on(m, "detach") && status == 0 {
+    if status != 0 {
+        ensure!(
+            volumes.is_empty(),
+            "no volume was deleted, because stack {stack} is not fully removed"
+        );
+        return Ok(status);
+    }
+    if !on(m, "detach") || !volumes.is_empty() {
         await_stopped(s, stack, |_| true).await?;
     }
-    Ok(status)
+    deletion::delete(s, stack, &volumes).await
 }
 
 async fn remove(s: &Session, kind: &str, object: &Json) -> Result<()> {

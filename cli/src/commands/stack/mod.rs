@@ -5,6 +5,7 @@ mod args;
 mod changes;
 mod compose_program;
 mod config;
+mod deletion;
 mod deploy;
 mod diff;
 mod files;
@@ -14,7 +15,9 @@ mod lock;
 mod logs;
 mod manage;
 mod project;
+mod pruning;
 mod rollback;
+mod run;
 mod selinux;
 mod stopping;
 mod volumes;
@@ -32,6 +35,7 @@ use shoal_api_types::swarm::ServiceCommand;
 pub fn leaves() -> Vec<Leaf> {
     vec![
         config::leaf(),
+        run::leaf(),
         Leaf {
             path: &["stack", "deploy"],
             also: &[&["stack", "up"]],
@@ -128,8 +132,19 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["stack", "rm"],
             also: &[&["stack", "remove"], &["stack", "down"]],
-            about: "Delete the services, secrets, configs and networks of stacks; volumes stay",
-            args: |c| names(c, "STACK").arg(detach()),
+            about: "Delete the services, secrets, configs and networks of stacks; volumes stay without --volumes",
+            args: |c| {
+                let volumes = "Also delete the stack's volumes on all nodes, after listing them and asking. Host folders, external volumes, backups and volumes that other services use stay";
+                names(c, "STACK").args([
+                    detach(),
+                    switch("volumes", volumes).short('v'),
+                    switch(
+                        "yes",
+                        "Delete the volumes without asking; needed without a terminal",
+                    )
+                    .short('y'),
+                ])
+            },
             run: |s, m| Box::pin(manage::rm(s, m)),
         },
     ]

@@ -6,7 +6,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::ArgMatches;
 use shoal_cli_platform::file::attributes;
 use shoal_cli_platform::path::{canonical, from_linux, to_linux};
-use shoal_node_core_compose::{DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, NOT_A_FILE, Sources};
+use shoal_node_core_compose::{
+    DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, NOT_A_FILE, Sources, unset,
+};
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -28,13 +30,16 @@ pub struct Project {
     env_files: Vec<String>,
     /// The document with its paths as they were written.
     relative: OnceCell<Option<Document>>,
+    /// The variables that the files use and that are not set.
+    pub unset: Vec<String>,
 }
 
 /// The options and the standard input that select a project.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub struct Compose {
     options: Vec<String>,
     input: String,
+    variables: Vec<(String, String)>,
 }
 
 impl Project {
@@ -67,8 +72,10 @@ impl Project {
             );
             compose.input = shoal_api_types::text::decode(bytes).context("could not read standard input")?;
         }
-        let (mut document, relative) = match Document::parse(&compose.input) {
-            Ok(document) if files.len() == 1 && document.is_resolved() => (document, OnceCell::from(None)),
+        let ((mut document, unset), relative) = match Document::parse(&compose.input) {
+            Ok(document) if files.len() == 1 && document.is_resolved() => {
+                ((document, Vec::new()), OnceCell::from(None))
+            }
             _ => (compose.load()?, OnceCell::new()),
         };
         // The rules for binds, here and on the nodes, know only Linux paths.
@@ -88,6 +95,7 @@ impl Project {
             document,
             compose,
             relative,
+            unset,
         };
         for (path, linux) in mapped.iter().filter(|(_, linux)| !project.is_in_project(linux)) {
             eprintln!(
@@ -97,13 +105,30 @@ impl Project {
         Ok(project)
     }
 
+    /// The project with markers as the values of its unset variables. A marker is no valid number, so after a failure each
+    /// variable is tried alone.
+    pub fn marked(&self) -> Vec<Document> {
+        let all: Vec<_> = (self.unset.iter().cloned())
+            .zip((0..).map(unset::marker))
+            .collect();
+        let resolve = |variables: &[(String, String)]| {
+            let compose = Compose {
+                variables: variables.to_vec(),
+                ..self.compose.clone()
+            };
+            compose.resolve(&["config"]).ok()
+        };
+        match all.len() {
+            0 => Vec::new(),
+            _ => resolve(&all).map_or_else(|| all.chunks(1).filter_map(resolve).collect(), |one| vec![one]),
+        }
+    }
+
     /// The source of a bind as the file has it, if that is not absolute.
     pub fn written(&self, path: &str) -> Option<&str> {
-        let written = self.relative.get_or_init(|| {
-            self.compose
-                .resolve(&["config", "--no-path-resolution"], false)
-                .ok()
-        });
+        let written = self
+            .relative
+            .get_or_init(|| self.compose.resolve(&["config", "--no-path-resolution"]).ok());
         let mut relative = written
             .iter()
             .flat_map(Document::binds)
@@ -120,7 +145,7 @@ pub fn stack_name(m: &ArgMatches) -> Result<String> {
         return Ok(name.into());
     }
     let document = Compose::default()
-        .resolve(&["config"], false)
+        .resolve(&["config"])
         .context("name a stack, or run this in its project's directory")?;
     Ok(document.text("name").unwrap_or_default().into())
 }
@@ -179,8 +204,9 @@ impl Sources for Project {
             let document = Compose {
                 options,
                 input: input.to_string(),
+                variables: Vec::new(),
             }
-            .resolve(&["config"], false)
+            .resolve(&["config"])
             .ok()?;
             document.text("x-value").map(str::to_owned)
         };
@@ -207,15 +233,21 @@ impl Sources for Project {
 
 impl Compose {
     /// Compose omits a secret that no service mounts, such as a certificate for the ingress.
-    fn load(&self) -> Result<Document> {
-        let mut document = self.resolve(&["config"], true)?;
+    /// Also returns the variables that are not set.
+    fn load(&self) -> Result<(Document, Vec<String>)> {
+        let (mut document, warnings) = self.resolve_with_warnings(&["config"])?;
+        warnings.iter().for_each(|line| eprintln!("{line}"));
         if !document.missing_certificates().is_empty() {
-            document.add_certificates(&self.resolve(&["--all-resources", "config"], false)?);
+            document.add_certificates(&self.resolve(&["--all-resources", "config"])?);
         }
-        Ok(document)
+        Ok((document, unset::variables(&warnings).into_iter().collect()))
     }
 
-    fn resolve(&self, args: &[&str], warn: bool) -> Result<Document> {
+    fn resolve(&self, args: &[&str]) -> Result<Document> {
+        Ok(self.resolve_with_warnings(args)?.0)
+    }
+
+    fn resolve_with_warnings(&self, args: &[&str]) -> Result<(Document, Vec<String>)> {
         let output = self.run(&[], args, Stdio::piped)?;
         let errors = String::from_utf8_lossy(&output.stderr);
         let lines = errors
@@ -230,8 +262,8 @@ impl Compose {
             };
             bail!("could not read the project: {key}{}", lines.join("\n"));
         }
-        lines.iter().filter(|_| warn).for_each(|line| eprintln!("{line}"));
         Document::parse(&String::from_utf8_lossy(&output.stdout))
+            .map(|document| (document, lines))
             .map_err(|why| anyhow!("could not read the output of Compose: {why}"))
     }
 
@@ -243,6 +275,7 @@ impl Compose {
             .env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND")
             .args(&self.options)
             .args(args)
+            .envs(self.variables.iter().cloned())
             .envs(settings::env("DOCKER_CONFIG").map(|dir| ("DOCKER_CONFIG", dir)));
         let mut child = command
             .stdin(Stdio::piped())

@@ -22,6 +22,7 @@ pub async fn target(s: &Session, m: &ArgMatches, stack: &str) -> Result<Target> 
         lacks_records,
         leave_data: list(m, "leave-data"),
         sends_ignored: on(m, "send-ignored"),
+        only: Vec::new(),
     })
 }
 
@@ -82,8 +83,7 @@ pub async fn print_generated(s: &Session, stack: &Stack, planned: &[PlannedVolum
         let owner = record.name.split_once('.').map(|(service, _)| service);
         record.state == CopyState::Current
             && stack
-                .services
-                .iter()
+                .selected()
                 .any(|service| Some(service.spec.name.as_str()) == owner)
             && planned.iter().all(|volume| volume.name != record.name)
     });

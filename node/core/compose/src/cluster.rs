@@ -3,6 +3,7 @@
 use crate::{ContentKind, STACK_LABEL};
 use shoal_api_types::network::Network;
 use shoal_api_types::swarm::{Node, Secret, Service};
+use shoal_node_core_cluster::one_off::is_one_off;
 use shoal_raft_objects::node as stored;
 
 #[derive(Default)]
@@ -22,6 +23,7 @@ impl Cluster {
             .find(|service| service.spec.name.eq_ignore_ascii_case(name))
     }
 
+    /// Without the temporary ones of `stack run`.
     pub fn services_of(&self, stack: &str) -> impl Iterator<Item = &Service> {
         self.services.iter().filter(move |service| {
             service
@@ -29,6 +31,7 @@ impl Cluster {
                 .labels
                 .get(STACK_LABEL)
                 .is_some_and(|name| name == stack)
+                && !is_one_off(&service.spec)
         })
     }
 

@@ -22,7 +22,7 @@ pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> Vec<Fin
             .iter()
             .filter_map(|network| Some(Finding::new(&network.path, network_conflict(network, cluster)?))),
     );
-    for service in &stack.services {
+    for service in stack.selected() {
         let exists = |name: &String| {
             stack.services.iter().any(|other| other.spec.name == *name)
                 || (cluster.service(name).is_some()

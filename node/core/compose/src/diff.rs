@@ -50,7 +50,7 @@ pub(crate) fn changes(old: &ServiceSpec, new: &ServiceSpec, cluster: &Cluster) -
         .collect()
 }
 
-fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
+pub(crate) fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
     let mut spec = spec.clone();
     spec.labels.remove(revision::LABEL);
     spec.labels.remove(protection::DECLARED);

@@ -2,7 +2,8 @@
 //!
 //! [`Document`] is the output of `docker compose config`. [`translate()`] turns it into a [`Stack`], [`plan()`] compares that with
 //! a [`Cluster`], [`fit`] predicts the scheduler, [`progress`] judges the rollout and [`undo`] selects what a rollback writes.
-//! [`volumes`] asks the leader where the data is.
+//! [`volumes`] asks the leader where the data is. [`selection`] limits a deploy to named services, [`one_off`] derives the
+//! service of `stack run`, and [`removal`] decides what is removed, and when.
 //!
 //! This crate never interpolates or merges files, and reads no file, clock or socket. The CLI calls it.
 
@@ -15,17 +16,22 @@ pub mod images;
 pub mod jobs;
 mod loopback;
 mod names;
+pub mod one_off;
+mod order;
 mod placement;
 mod plan;
 pub mod progress;
 pub mod project_files;
 mod reader;
+pub mod removal;
 mod replicas;
 pub mod revision;
+pub mod selection;
 mod stack;
 mod subnets;
 mod translate;
 pub mod undo;
+pub mod unset;
 pub mod volumes;
 
 pub use cluster::Cluster;

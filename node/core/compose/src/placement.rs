@@ -114,6 +114,11 @@ pub(crate) fn needs_tie(spec: &ServiceSpec) -> bool {
         && mounts.any(|mount| mount.kind == MountType::Bind && !options.is_shared_path(&mount.source))
 }
 
+/// Whether both would be in one group.
+pub(crate) fn shares_data(a: &ServiceSpec, b: &ServiceSpec) -> bool {
+    groups::components(&[a, b]).len() == 1
+}
+
 pub(crate) fn is_compose(spec: &ServiceSpec) -> bool {
     ServiceOptions::of(&spec.labels).compose
 }

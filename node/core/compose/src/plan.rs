@@ -2,14 +2,17 @@
 
 use crate::diff::{self, Change, PORTS, TEMPLATE};
 use crate::stack::IMAGE_LABEL;
-use crate::{Cluster, ContentKind, Finding, Findings, Service, Stack, conflicts, jobs, placement, revision};
+use crate::{
+    Cluster, ContentKind, Finding, Findings, Service, Stack, conflicts, jobs, order, placement, revision,
+    selection,
+};
 use shoal_api_types::labels::VOLUME_LEAVE;
 use shoal_api_types::swarm::{self as api, ServiceSpec};
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_schedule::cron;
 
 pub struct Plan<'a> {
-    /// One for each service, in the order in which to write them.
+    /// One for each selected service, in the order in which to write them.
     pub steps: Vec<Step<'a>>,
     /// Services of the stack that the file lacks, if they are to be removed.
     pub pruned: Vec<&'a api::Service>,
@@ -46,11 +49,14 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
         .map(|service| with_ids(service, cluster))
         .collect();
     let mut findings = placement::apply(stack, cluster, tasks, &mut specs);
-    for spec in &mut specs {
+    let mut services: Vec<_> = stack.services.iter().zip(specs).collect();
+    services.retain(|(service, _)| stack.target.includes(service));
+    for (service, spec) in &mut services {
         let old = cluster.service(&spec.name).map(|old| {
             let was_rolled_back = crate::replicas::update_state(old).starts_with("rollback");
             protection::with_declared(&old.spec, old.previous_spec.as_ref(), was_rolled_back)
         });
+        order::apply(stack, service, old.as_ref(), spec);
         match protection::deploy(old.as_ref(), spec) {
             Ok(kept) => findings
                 .notes
@@ -58,15 +64,19 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
             Err(why) => findings.refusals.extend([Finding::new(&spec.name, why)]),
         }
     }
-    let services = stack.services.iter().zip(specs);
+    selection::drop_other_notes(stack, &mut findings);
     let mut plan = Plan {
         steps: services
+            .into_iter()
             .map(|(service, spec)| step(service, spec, cluster, tasks))
             .collect(),
         pruned: Vec::new(),
         findings,
     };
-    for deployed in cluster.services_of(&stack.name) {
+    for deployed in cluster
+        .services_of(&stack.name)
+        .filter(|_| stack.target.only.is_empty())
+    {
         let name = &deployed.spec.name;
         match stack
             .services
@@ -92,9 +102,13 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
     );
     let refusals = conflicts::find(stack, &plan, cluster);
     plan.findings.refusals.extend(refusals);
-    let addresses = crate::subnets::check(stack, &plan, cluster, tasks);
-    plan.findings.refusals.extend(addresses.refusals);
-    plan.findings.notes.extend(addresses.notes);
+    for found in [
+        crate::subnets::check(stack, &plan, cluster, tasks),
+        selection::check(stack, &plan, cluster),
+    ] {
+        plan.findings.refusals.extend(found.refusals);
+        plan.findings.notes.extend(found.notes);
+    }
     plan
 }
 

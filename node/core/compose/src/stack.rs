@@ -33,6 +33,23 @@ pub struct Target {
     pub leave_data: Vec<String>,
     /// `--send-ignored`.
     pub sends_ignored: bool,
+    /// The keys of the services to deploy; empty for all.
+    pub only: Vec<String>,
+}
+
+impl Target {
+    pub fn includes(&self, service: &Service) -> bool {
+        self.only.is_empty() || self.only.contains(&service.key)
+    }
+}
+
+impl Stack {
+    /// The services that the command deploys.
+    pub fn selected(&self) -> impl Iterator<Item = &Service> {
+        self.services
+            .iter()
+            .filter(|service| self.target.includes(service))
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -45,6 +62,9 @@ pub struct Service {
     pub always_pull: bool,
     /// The image's id or digest, once the caller has built or resolved it.
     pub exact_image: Option<String>,
+    /// The file sets `order` in `update_config`.
+    pub has_update_order: bool,
+    pub has_rollback_order: bool,
 }
 
 impl Service {

@@ -1,7 +1,7 @@
 //! The request for the leader's plan of a stack's volumes, and that plan in the terms of the file.
 
-use crate::placement::{constraints, constraints_mut, remembered_node};
-use crate::{Cluster, Finding, Findings, Plan, Stack, Step, loopback};
+use crate::placement::{constraints, constraints_mut, remembered_node, shares_data};
+use crate::{Cluster, Finding, Findings, Plan, Stack, Step, loopback, selection};
 use shoal_api_types::labels::ServiceOptions;
 use shoal_api_types::swarm::{PlannedVolume, ServiceSpec, VolumeFinding, VolumePlan, VolumePlanRequest};
 use std::collections::BTreeMap;
@@ -19,8 +19,13 @@ pub fn request(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> VolumePlanR
             .flat_map(|step| step.spec.task_template.mounts());
         mounts.any(|mount| mount.source == **name)
     };
+    // The leader would take the other users of the named services' data for strangers.
+    let others = selection::others(stack, cluster)
+        .into_iter()
+        .map(|other| &other.spec);
+    let peers = others.filter(|other| plan.steps.iter().any(|step| shares_data(&step.spec, other)));
     VolumePlanRequest {
-        services: plan.steps.iter().map(next_spec).collect(),
+        services: plan.steps.iter().map(next_spec).chain(peers.cloned()).collect(),
         pruned: plan
             .pruned
             .iter()

@@ -10,7 +10,7 @@ use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, run_options};
 use shoal_node_core_host::task::addresses::has_fixed;
 use shoal_raft_objects::service::RestartCondition;
-use shoal_raft_objects::{Service, Task};
+use shoal_raft_objects::{Service, ServiceSpec, Task};
 use shoal_raft_store::State;
 
 /// Whether the successor of `old` starts before that stops, if there is room for both.
@@ -25,6 +25,15 @@ pub(crate) fn starts_first(state: &State, old: &Task) -> bool {
             && Policy::of(&service.spec).lease().is_none()
             && !volumes::is_exclusive(state, old)
     })
+}
+
+/// Whether the spec alone allows a second task of a replica unasked. [`starts_first`] also judges the data of each task.
+pub fn may_overlap(spec: &ServiceSpec) -> bool {
+    let service = Service {
+        spec: spec.clone(),
+        ..Service::default()
+    };
+    unasked_obstacle(&State::default(), &service).is_none()
 }
 
 /// Why the leader may not start a second task of a replica unasked.

@@ -145,7 +145,16 @@ pub fn attach(
             .notes
             .extend(takeover::mark(service, &before, deployed));
     }
-    writer.finish()
+    let (mut archives, mut findings) = writer.finish();
+    if !stack.target.only.is_empty() {
+        let mounts = stack
+            .selected()
+            .flat_map(|service| service.spec.task_template.mounts());
+        let needed: BTreeSet<String> = mounts.filter_map(|mount| Some(of_mount(mount)?.digest)).collect();
+        archives.retain(|archive| needed.contains(&archive.packed.digest));
+        crate::selection::drop_other_notes(stack, &mut findings);
+    }
+    (archives, findings)
 }
 
 /// Drops `:z` and `:Z` of the binds that were replaced. Only an admin may set their label.

@@ -88,6 +88,8 @@ pub(super) fn translate(
         build,
         always_pull: always_pulls(entry),
         exact_image: None,
+        has_update_order: !entry.value["deploy"]["update_config"]["order"].is_null(),
+        has_rollback_order: !entry.value["deploy"]["rollback_config"]["order"].is_null(),
     }
 }
 

@@ -7,6 +7,7 @@ mod progress;
 mod project_files;
 mod settings;
 mod translate;
+mod verbs;
 mod written_data;
 
 use serde_json::{from_value, json};

@@ -17,6 +17,7 @@ mod stopping;
 mod takeover;
 mod unchanged;
 mod urls;
+mod verbs;
 
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, Tool, require, run, run_ok};

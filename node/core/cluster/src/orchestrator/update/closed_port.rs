@@ -3,7 +3,7 @@
 use crate::status::text::{self, Cause};
 use crate::{images, volumes};
 use shoal_api_types::labels::{COMPOSE, PROGRESS_DEADLINE};
-use shoal_raft_objects::{Service, ServiceSpec, Task};
+use shoal_raft_objects::{Service, ServiceSpec, Task, UpdateConfig};
 use shoal_raft_store::State;
 
 pub(super) fn is_waiting(new: &Task) -> bool {
@@ -35,5 +35,14 @@ pub(super) fn rolls_back(state: &State, service: &Service, new: &Task) -> bool {
     let may_have_migrated = is_new_image && volumes::is_exclusive(state, new);
     // The spec from before a stack's takeover would leave its data unprotected.
     let is_takeover = previous.labels.get(COMPOSE) != service.spec.labels.get(COMPOSE);
-    service.spec.update_config.is_none() && !may_have_migrated && !is_takeover
+    // `shoal stack deploy` sets the order by itself.
+    let only_order = UpdateConfig {
+        parallelism: 1,
+        failure_action: "pause".into(),
+        order: "start-first".into(),
+        ..UpdateConfig::default()
+    };
+    let is_default =
+        |config: &UpdateConfig| *config == only_order && service.spec.labels.contains_key(COMPOSE);
+    service.spec.update_config.as_ref().is_none_or(is_default) && !may_have_migrated && !is_takeover
 }

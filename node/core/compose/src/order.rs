@@ -1,0 +1,54 @@
+//! The order of an update where the file sets none: a service that takes requests starts its successor first.
+
+use crate::{Service, Stack};
+use shoal_api_types::labels::HTTP_HOST;
+use shoal_api_types::swarm::{ServiceSpec, UpdateConfig};
+use shoal_node_core_cluster::data::groups::network_owner;
+use shoal_node_core_cluster::{defaults, may_overlap};
+
+const START_FIRST: &str = "start-first";
+
+/// A deployed service that stops first keeps doing so.
+pub(crate) fn apply(stack: &Stack, service: &Service, old: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
+    if stack.target.lacks_records || !gains(stack, spec) {
+        return;
+    }
+    let starts_first =
+        |config: &Option<UpdateConfig>| config.as_ref().is_some_and(|it| it.order == START_FIRST);
+    let set = |config: &mut Option<UpdateConfig>| {
+        let one_at_a_time = UpdateConfig {
+            parallelism: 1,
+            ..UpdateConfig::default()
+        };
+        config.get_or_insert(one_at_a_time).order = START_FIRST.into();
+    };
+    if !service.has_update_order && old.is_none_or(|old| starts_first(&old.update_config)) {
+        set(&mut spec.update_config);
+    }
+    if !service.has_rollback_order
+        && starts_first(&spec.update_config)
+        && old.map_or(!service.has_update_order, |old| {
+            starts_first(&old.rollback_config)
+        })
+    {
+        set(&mut spec.rollback_config);
+    }
+    defaults::complete(spec);
+}
+
+fn gains(stack: &Stack, spec: &ServiceSpec) -> bool {
+    let task = &spec.task_template;
+    let ports = || spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
+    let mut options = task
+        .container_spec
+        .iter()
+        .flat_map(|container| container.labels.keys());
+    // A successor would fail beside its predecessor, or avoid it by leaving the node that its clients know.
+    let holds_node = ports().any(|port| port.publish_mode == "host")
+        || options.any(|key| key == "shoal.run.device" || key == "shoal.run.privileged");
+    let is_joined = |other: &Service| network_owner(&other.spec) == Some(spec.name.as_str());
+    (spec.labels.contains_key(HTTP_HOST) || ports().next().is_some())
+        && !holds_node
+        && may_overlap(spec)
+        && !stack.services.iter().any(is_joined)
+}

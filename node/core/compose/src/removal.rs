@@ -1,0 +1,103 @@
+//! When `--prune` removes a service, and which volumes `stack rm --volumes` deletes.
+
+use crate::STACK_LABEL;
+use crate::placement::shares_data;
+use shoal_api_types::labels::{ADDRESSES, RESERVED_ADDRESSES, ServiceOptions};
+use shoal_api_types::mount::{Mount, MountType};
+use shoal_api_types::swarm::{Service, ServiceSpec};
+use shoal_api_types::volume::Volume;
+use shoal_node_core_cluster::http;
+
+const PROJECT_LABEL: &str = "com.docker.compose.project";
+
+/// Whether a pruned service must go before `new` is written, because that takes over its data, port, route or address. Any other
+/// goes after all writes.
+pub fn must_precede(old: &Service, new: &ServiceSpec) -> bool {
+    let hosts = |spec: &ServiceSpec| http::requested(spec).ok().flatten().map(|routes| routes.hosts);
+    let has_address = |spec: &ServiceSpec| {
+        let mut container = spec.task_template.container_spec.iter();
+        spec.labels.contains_key(RESERVED_ADDRESSES)
+            || container.any(|own| own.labels.contains_key(ADDRESSES))
+    };
+    let is_common = |theirs: &Mount| {
+        let mut own = new.task_template.mounts();
+        !theirs.source.is_empty()
+            && own.any(|own| own.source == theirs.source && !(own.read_only && theirs.read_only))
+    };
+    let published = |number: u16| {
+        let mut ports = new.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
+        ports.any(|own| own.published_port == number)
+    };
+    old.endpoint
+        .ports
+        .iter()
+        .any(|port| published(port.published_port))
+        || hosts(&old.spec)
+            .zip(hosts(new))
+            .is_some_and(|(theirs, own)| own.iter().any(|host| theirs.contains(host)))
+        || (has_address(&old.spec) && has_address(new))
+        || old.spec.task_template.mounts().any(is_common)
+        || shares_data(&old.spec, new)
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Fate {
+    Delete,
+    /// With the reason.
+    Keep(String),
+}
+
+/// None for a volume that has nothing to do with the stack. Its name may be `NODE/NAME`. `services` are all of the cluster.
+pub fn fate(stack: &str, volume: &Volume, services: &[Service]) -> Option<Fate> {
+    let name = volume.name.rsplit('/').next().unwrap_or_default();
+    let is_own = |service: &&Service| {
+        service
+            .spec
+            .labels
+            .get(STACK_LABEL)
+            .is_some_and(|own| own == stack)
+    };
+    let own = services.iter().filter(is_own);
+    let own = own.flat_map(|service| service.spec.task_template.mounts());
+    let own: Vec<&Mount> = own.filter(|mount| may_name(mount, name)).collect();
+    let owner = volume
+        .labels
+        .get(STACK_LABEL)
+        .or(volume.labels.get(PROJECT_LABEL));
+    let is_labelled = owner.is_some_and(|owner| owner == stack);
+    // A volume that only Compose has used is not the stack's.
+    if own.is_empty() && volume.labels.get(STACK_LABEL).is_none_or(|owner| owner != stack) {
+        return None;
+    }
+    let is_external = |mount: &&Mount| {
+        let options = mount.volume_options.as_ref();
+        options.is_none_or(|options| options.labels.get(STACK_LABEL).is_none())
+    };
+    let is_kept_version = name
+        .rsplit_once(".until")
+        .is_some_and(|(_, time)| time.parse::<u64>().is_ok());
+    let user = services.iter().filter(|service| !is_own(service)).find(|other| {
+        let mut specs = other.previous_spec.iter().chain([&other.spec]);
+        ServiceOptions::of(&other.spec.labels).follow == Some(name)
+            || specs.any(|spec| spec.task_template.mounts().any(|mount| may_name(mount, name)))
+    });
+    let reason = match user {
+        Some(user) => format!("the service {} uses it", user.spec.name),
+        None if !is_labelled || own.iter().any(is_external) => "it is external".into(),
+        None if is_kept_version => "it is a kept version, which `shoal data rm` deletes".into(),
+        None if volume.driver != "local" || volume.options.get("device").is_some_and(|it| it != "tmpfs") => {
+            "its files are in a host folder or on other storage".into()
+        }
+        None => return Some(Fate::Delete),
+    };
+    Some(Fate::Keep(reason))
+}
+
+/// A template may name any volume with its beginning and its end.
+fn may_name(mount: &Mount, name: &str) -> bool {
+    let template = mount.source.split_once("{{").zip(mount.source.rsplit_once("}}"));
+    mount.kind == MountType::Volume
+        && template.map_or(mount.source == name, |((start, _), (_, end))| {
+            name.starts_with(start) && name.ends_with(end)
+        })
+}
