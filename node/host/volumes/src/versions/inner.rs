@@ -34,7 +34,7 @@ impl Restoring {
                 )));
             }
         }
-        self.table.check_disks_of_path(outer)?;
+        self.table.check_inner_disks(outer)?;
         if outer.replace == Replace::Discard && !outer.inner().is_empty() {
             return Err(Error::conflict(format!(
                 "--discard-live does not delete across the disks mounted in {}: omit it, or name a path on one disk",
@@ -81,9 +81,9 @@ impl VolumeTable {
         Ok(parts)
     }
 
-    /// Only a restore of the whole folder may do without a disk that was in it, as the remedy for a dead one.
-    fn check_disks_of_path(&self, item: &Item) -> Result<()> {
-        let Some(spot) = item.spot.as_ref().filter(|_| !item.path.is_empty()) else {
+    /// Without a disk that was in the folder, its files would land where the next mount covers them.
+    fn check_inner_disks(&self, item: &Item) -> Result<()> {
+        let Some(spot) = &item.spot else {
             return Ok(());
         };
         let mounts = mount_table().map_err(io("read", "the mount table"))?;
@@ -94,7 +94,7 @@ impl VolumeTable {
         let known = self.origin(&item.name).unwrap_or_default();
         known.inner.into_iter().find(is_lost).map_or(Ok(()), |point| {
             Err(Error::conflict(format!(
-                "{} needs the disk of {point}: mount that disk",
+                "{} needs the disk of {point}: mount that disk, or a working one in its place",
                 shown(&item.name, &item.path)
             )))
         })
