@@ -37,6 +37,11 @@ impl Jobs {
         self.engine.volumes.changed_mount(path).await
     }
 
+    /// The mount points of the dead disks that have containers' host folders.
+    pub async fn failed_disks(&self) -> Vec<String> {
+        Vec::from_iter(self.engine.volumes.failed_disks().await)
+    }
+
     async fn check_disk(&self, path: &str, reset: bool) -> Result<()> {
         let Some(point) = self.changed_mount(path).await else {
             return Ok(());

@@ -69,6 +69,11 @@ impl Scheduler {
         found
     }
 
+    /// The mount points of this node's dead disks that have containers' host folders.
+    pub async fn failed_disks(&self) -> Vec<String> {
+        self.jobs.failed_disks().await
+    }
+
     /// The part of this node's `data` whose backups have ended because it joined or left a swarm.
     pub fn ended<'a>(&self, data: &'a [Subject]) -> Vec<&'a Subject> {
         // A locked or starting node does not know its id.

@@ -27,6 +27,16 @@ pub fn condition(condition: &Condition) -> Problem {
     about(name, Code(name, title, severity).because(&condition.message))
 }
 
+/// `points` are the mount points of the dead disks that have host folders.
+pub fn failed_disks(points: &[String]) -> Option<Problem> {
+    let reason = "a disk with containers' host folders has turned read-only or returns I/O errors";
+    (!points.is_empty()).then(|| Problem {
+        detail: format!("it is mounted at {}", points.join(", ")),
+        hint: "see the kernel's log; repair the disk, or replace it and run shoal data restore NAME".into(),
+        ..about(DISK_FAILED.0, DISK_FAILED.because(reason))
+    })
+}
+
 /// For a plugin that is enabled, but fails to start or keeps exiting.
 pub fn plugin(id: &str, name: &str, error: String) -> Problem {
     Problem {

@@ -1,7 +1,9 @@
 //! Examines host paths. A hung mount blocks a system call forever, so each call has a thread, and each path at most one.
 
 use crate::error::{Error, Result, io};
+use crate::failed_disks::is_stopped;
 use crate::origin::{Origin, inner_mounts};
+use crate::version::BACKUPS_ATTRIBUTE;
 use parking_lot::Mutex;
 use rustix::fs::{AtFlags, CWD, StatxFlags};
 use shoal_api_types::transfer::BackupCount;
@@ -28,6 +30,8 @@ pub(crate) struct HostPath {
     pub real: String,
     pub origin: Origin,
     pub backups: Option<BackupCount>,
+    /// Its local file system has stopped working after an error.
+    pub has_failed: bool,
 }
 
 type Outcome = Result<Option<HostPath>>;
@@ -137,7 +141,11 @@ pub(crate) fn read(path: &str) -> std::io::Result<Option<HostPath>> {
     if metadata.is_dir() && !origin.on_network {
         (origin.stamp, origin.inner) = (stamp(&real), inner_mounts(&mounts, &real));
     }
+    // Some kernels show a stopped ext4 only in this way.
+    let is_unreadable =
+        || rustix::fs::getxattr(&real, BACKUPS_ATTRIBUTE, &mut [0u8; 20][..]) == Err(rustix::io::Errno::IO);
     Ok(Some(HostPath {
+        has_failed: !origin.on_network && (is_stopped(&mounts, &origin.mount) || is_unreadable()),
         origin,
         backups: crate::version::folder_count(&real),
         real,

@@ -11,6 +11,7 @@ mod containers;
 mod data;
 mod docker_paths;
 mod error;
+mod failed_disks;
 mod folder;
 mod host_paths;
 mod locks;

@@ -40,7 +40,12 @@ impl ProblemService {
                 .problems
                 .push(ended_backup(&self.swarm.known_nodes().0.id, data));
         }
-        for (data, point) in self.backups.changed_mounts(&report.data).await {
+        let (changed, failed) = tokio::join!(
+            self.backups.changed_mounts(&report.data),
+            self.backups.failed_disks()
+        );
+        report.problems.extend(host::failed_disks(&failed));
+        for (data, point) in changed {
             report
                 .problems
                 .push(changed_mount(&self.swarm.known_nodes().0.id, data, &point));
