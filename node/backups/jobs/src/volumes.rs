@@ -233,6 +233,15 @@ impl Jobs {
         }
         let mut identities = tree.point.identities.clone();
         identities.retain(|name, _| job.volumes.contains_key(name));
+        let table = self.engine.volumes.table().clone();
+        let identities = blocking(move || {
+            // The leader then holds the snapshots of the former folder.
+            for (path, identity) in identities.iter_mut().filter(|(name, _)| name.starts_with('/')) {
+                identity.filled &= !table.is_recreated(path);
+            }
+            Ok(identities)
+        })
+        .await?;
         Ok(JobReport {
             snapshots: vec![saved?],
             frozen_ms: tree.point.frozen.as_millis() as u64,

@@ -15,7 +15,7 @@ use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same, share_repository};
 use shoal_node_core_backup::target::repository;
 use shoal_node_core_backup::wanted::Wanted;
-use shoal_node_core_backup::{approval, runs, serials, timing};
+use shoal_node_core_backup::{approval, history, runs, serials, timing};
 use shoal_node_core_cluster::keys::Key;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::time::{Duration, Instant};
@@ -308,6 +308,9 @@ impl Scheduler {
         let dump_failure = dump_failure.map(|error| explain_failure(source, error));
         let record = |all: &mut Vec<BackupSource>| {
             records::succeeded(all, source, &good, &records::identities(&report), now());
+            for stored in all.iter_mut().filter(|stored| is_same(&stored.source, source)) {
+                history::hold_recreated(&mut stored.source, source, &report);
+            }
             if let Some(error) = &dump_failure {
                 records::lacked_dump(all, source, error, now());
             }

@@ -30,9 +30,19 @@ impl Scheduler {
             self.update(source, is_same, history::accept_size).await?;
         }
         let (stored, target) = self.reload(source).await?;
-        if let Some(history::Loss { what, before, .. }) = history::loss(&stored) {
+        if let Some(history::Loss {
+            what,
+            before,
+            is_recreated,
+            ..
+        }) = history::loss(&stored)
+        {
+            let change = match is_recreated {
+                true => "was recreated",
+                false => "has lost most of its data or files",
+            };
             let warning = format!(
-                "WARNING: {what} has lost most of its data or files since snapshot {:.8}, which is kept with all earlier ones: see `shoal status`",
+                "WARNING: {what} {change} since snapshot {:.8}, which is kept with all earlier ones: see `shoal status`",
                 before.snapshot
             );
             progress.report(&source.name, warning);

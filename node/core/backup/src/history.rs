@@ -1,9 +1,12 @@
-//! Holds on a source's history: after a change of its policy that no admin made, and after its data has shrunk sharply.
+//! Holds on a source's history: after a change of its policy that no admin made, and after its data has shrunk sharply
+//! or a folder was recreated.
 //! [`retention`](crate::retention) obeys them.
 
 use crate::sets::describe;
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{DUMP_ITEM, GoodBackup, HeldPolicy, Policy, SavedSize, Source, Subject};
+use shoal_api_types::backup::{
+    DUMP_ITEM, GoodBackup, HeldPolicy, JobReport, Policy, SavedSize, Source, Subject, UnsavedPath,
+};
 use shoal_api_types::labels::{
     BACKUP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_SCHEDULE_DEFAULT, BACKUP_TIMEZONE, Retention, backup_targets,
 };
@@ -17,6 +20,8 @@ const HOLDS_MAX: usize = 8;
 /// Smaller losses are the noise of lock files and the like.
 const LOST_BYTES_MIN: u64 = 4096;
 const LOST_FILES_MIN: u64 = 100;
+/// Among the `unsaved` paths of a held backup, marks a folder whose files no later backup continues.
+const RECREATED: &str = "recreated";
 
 pub fn with_defaults(policy: &Policy) -> Policy {
     policy.or(&Policy {
@@ -120,7 +125,8 @@ pub fn accept_size(source: &mut Source) {
 /// Compares a new backup with the last one. A hold ends when the data is back, as after a restore.
 pub(crate) fn compare_size(source: &mut Source, new: &GoodBackup) {
     source.shrunk.retain(|old| {
-        !pairs(old, new).all(|(_, old, new)| is_back(old, new))
+        recreated(old).is_some()
+            || !pairs(old, new).all(|(_, old, new)| is_back(old, new))
             || !old.sizes.keys().all(|name| new.sizes.contains_key(name))
     });
     if let Some(last) = source.last.as_ref().filter(|old| has_shrunk(old, new)) {
@@ -134,9 +140,50 @@ pub(crate) fn compare_size(source: &mut Source, new: &GoodBackup) {
     }
 }
 
+/// Holds the last backup of `former`, the source before `report`, if another folder has taken the place of one of its own.
+/// Sizes cannot show that the new files are other data.
+pub fn hold_recreated(source: &mut Source, former: &Source, report: &JobReport) {
+    let is_recreated = |path: &&String| {
+        let both = report.identities.get(*path).zip(former.identities.get(*path));
+        both.is_some_and(|(now, id)| now.id != *id && !now.filled)
+    };
+    if let Some((last, path)) = former
+        .last
+        .as_ref()
+        .zip(former.subject.folders.iter().find(is_recreated))
+    {
+        source.shrunk.truncate(HOLDS_MAX - 1);
+        source.shrunk.push(GoodBackup {
+            unsaved: vec![UnsavedPath {
+                path: path.clone(),
+                message: RECREATED.into(),
+            }],
+            ..last.clone()
+        });
+    }
+}
+
+/// Ends the hold for a recreated folder, once the snapshot from before is restored.
+pub fn end_recreated(source: &mut Source, snapshot: &str) {
+    let count = source.shrunk.len();
+    source
+        .shrunk
+        .retain(|old| old.snapshot != snapshot || recreated(old).is_none());
+    if source.shrunk.len() < count {
+        mark_changed(source);
+    }
+}
+
+fn recreated(held: &GoodBackup) -> Option<&str> {
+    let found = held.unsaved.iter().find(|one| one.message == RECREATED);
+    found.map(|one| one.path.as_str())
+}
+
 /// The cause of a hold.
 pub struct Loss<'a> {
     pub what: String,
+    /// Otherwise it has shrunk.
+    pub is_recreated: bool,
     pub before: &'a GoodBackup,
     /// Before, and in the last backup.
     pub bytes: [u64; 2],
@@ -145,13 +192,14 @@ pub struct Loss<'a> {
 pub fn loss(source: &Source) -> Option<Loss<'_>> {
     let (before, last, name) = (source.shrunk.first()?, source.last.as_ref()?, &source.name);
     let (part, old, new) = pairs(before, last).min_by_key(|(_, old, new)| is_back(*old, *new))?;
-    let what = match part {
+    let what = match recreated(before).or(part) {
         Some(DUMP_ITEM) => format!("the dump of {name}"),
         Some(item) => format!("{} of {name}", describe(item)),
         None => name.clone(),
     };
     Some(Loss {
         what,
+        is_recreated: recreated(before).is_some(),
         before,
         bytes: [old.bytes, new.bytes],
     })

@@ -8,16 +8,29 @@ use shoal_node_core_backup::history;
 
 pub(crate) fn shrunk(source: &Source) -> Option<Problem> {
     let Source { name, target, .. } = source;
-    let history::Loss { what, before, bytes } = history::loss(source)?;
+    let history::Loss {
+        what,
+        is_recreated,
+        before,
+        bytes,
+    } = history::loss(source)?;
     let [old, new] = bytes.map(|bytes| binary_size(bytes as f64));
+    let (code, change) = match is_recreated {
+        true => (
+            FOLDER_RECREATED,
+            "was recreated, and may have other data".to_owned(),
+        ),
+        false => (
+            BACKUP_SHRUNK,
+            format!("has lost most of its data or files ({old} before, {new} now)"),
+        ),
+    };
     Some(Problem {
         hint: format!(
             "shoal data restore {name} --version {:.8}, or if this is intended: shoal backup approve {target}/{name}",
             before.snapshot
         ),
-        ..BACKUP_SHRUNK.because(format!(
-            "{what} has lost most of its data or files ({old} before, {new} now); its earlier backups do not expire"
-        ))
+        ..code.because(format!("{what} {change}; its earlier backups do not expire"))
     })
 }
 

@@ -25,6 +25,8 @@ pub(crate) struct Origin {
     pub inner: BTreeSet<String>,
     /// Those that had lost their disks when this data was accepted.
     pub lost_inner: BTreeSet<String>,
+    /// The folder has taken the place of another, and no restore, move or command has accepted it.
+    pub is_recreated: bool,
 }
 
 impl Origin {

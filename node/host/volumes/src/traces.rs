@@ -109,18 +109,20 @@ impl VolumeTable {
 
     /// The same for a host path, or a volume that binds one. Other files on the same disk were put there by a user, so they count as the data.
     pub(super) fn recognize_folder(&self, path: &str, seen: &HostPath) -> bool {
-        let is_replaced = |known: Origin| {
-            seen.empty
-                && !seen.origin.on_network
-                && !known.stamp.is_empty()
-                && known.stamp != seen.origin.stamp
-        };
-        let is_known =
-            self.changed_mount(path, seen).is_none() && !self.origin(path).is_some_and(is_replaced);
+        let (known, now) = (self.origin(path).unwrap_or_default(), &seen.origin);
+        let is_other = !now.on_network && !known.stamp.is_empty() && known.stamp != now.stamp;
+        let is_known = self.changed_mount(path, seen).is_none() && !(is_other && seen.empty);
         if is_known {
-            self.remember_folder(path, seen);
+            let mut seen = seen.clone();
+            seen.origin.is_recreated = known.is_recreated || is_other;
+            self.remember_folder(path, &seen);
         }
         is_known
+    }
+
+    /// Whether the folder has taken the place of another without a restore, a move or a command that accepts it. Blocks.
+    pub fn is_recreated(&self, path: &str) -> bool {
+        self.origin(path).is_some_and(|origin| origin.is_recreated)
     }
 
     /// The mount point that has lost its disk since the host path was last examined, or has got it back.

@@ -263,7 +263,7 @@ impl Scheduler {
             .filter(|_| request.version.is_empty() && request.at.is_none())
         {
             let command = format!("shoal data restore {name} --version {:.8}", before.snapshot);
-            progress.report(name, format!("WARNING: the data had shrunk sharply before this snapshot; `{command}` restores it as it was"));
+            progress.report(name, format!("WARNING: the data had shrunk sharply or was recreated before this snapshot; `{command}` restores it as it was"));
         }
         Ok(())
     }

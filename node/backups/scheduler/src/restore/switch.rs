@@ -13,7 +13,7 @@ use shoal_api_types::backup::{
     RestoreStep, Source, SourceKind, VersionJob,
 };
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::{records, restoring};
+use shoal_node_core_backup::{history, records, restoring};
 use shoal_node_core_cluster::data;
 use shoal_node_core_cluster::keys::Key;
 use shoal_node_core_cluster::volumes::restore_hold;
@@ -337,6 +337,9 @@ impl Scheduler {
                     &report,
                     records::is_same(stored, &source).then_some(latest),
                 );
+                if let Origin::Snapshot(id) = &fill.origin {
+                    history::end_recreated(stored, id);
+                }
                 (stored.subject.node_id, stored.subject.node) = (step.node_id.clone(), node.clone());
             };
             self.update(&source, records::share_data, record).await?;
