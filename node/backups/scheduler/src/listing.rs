@@ -6,14 +6,17 @@ use futures_util::future::{join_all, try_join3};
 use futures_util::{StreamExt, stream};
 use shoal_api_backend::{Backups, ClusterNode, Result, Standbys};
 use shoal_api_types::backup::{DataList, KeptCopy, Source, StoredSnapshot};
+use shoal_api_types::problems::NodeReport;
 use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_backup::listing::{Facts, entries};
 use shoal_node_core_backup::records::share_repository;
 use shoal_node_core_backup::sets::Set;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 const NODES_TIMEOUT: Duration = Duration::from_secs(5);
+const REPORTS_TIMEOUT: Duration = Duration::from_secs(2);
 const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(14);
 const REQUESTS_MAX: usize = 64;
 /// The filter is `{"dangling":["true"]}`.
@@ -28,7 +31,8 @@ struct Read {
 
 impl Scheduler {
     pub(crate) async fn list_data(&self, name: &str, reads_targets: bool) -> Result<DataList> {
-        let (facts, silent) = self.data_facts().await?;
+        let (mut facts, silent) = self.data_facts().await?;
+        facts.displaced = self.displaced(&facts.containers).await;
         let entries = entries(&facts, name);
         let mut sources = Vec::new();
         if reads_targets {
@@ -103,6 +107,25 @@ impl Scheduler {
             }
         }
         Ok((facts, silent))
+    }
+
+    /// For [`Facts::displaced`]. Only a node knows its mounts, and has the changed ones among its problems.
+    async fn displaced(&self, containers: &[Set]) -> BTreeSet<(String, String)> {
+        let (mut nodes, deadline) = (self.nodes(), Instant::now() + REPORTS_TIMEOUT);
+        nodes.retain(|node| {
+            containers
+                .iter()
+                .any(|set| set.node_id == node.id && !set.folders.is_empty())
+        });
+        let requests = stream::iter(nodes).map(|node| async move {
+            let report = timeout_at(deadline, self.get::<NodeReport>(&node, "/shoal/problems/node")).await;
+            let problems = report.ok().and_then(Result::ok).unwrap_or_default().problems;
+            let missing = problems
+                .into_iter()
+                .filter(|problem| problem.code == "data-missing");
+            Vec::from_iter(missing.map(|problem| (node.id.clone(), problem.name)))
+        });
+        BTreeSet::from_iter(requests.buffered(REQUESTS_MAX).concat().await)
     }
 
     async fn data_on(

@@ -35,6 +35,8 @@ pub struct Facts {
     pub unused: Vec<(String, Volume)>,
     /// The ids of the nodes that are down.
     pub down: BTreeSet<String>,
+    /// The sets of containers at whose folders a mount has changed, each after the id of its node.
+    pub displaced: BTreeSet<(String, String)>,
 }
 
 /// A set whose snapshots are still to be added.
@@ -145,6 +147,12 @@ impl Entry {
                 set.uncovered
                     .iter()
                     .map(|mount| format!("cannot be backed up: {mount}")),
+            );
+        }
+        if !is_service && facts.displaced.contains(&(set.node_id.clone(), set.name.clone())) {
+            protection = DataProtection::Stale;
+            notes.push(
+                "a mount has changed at its host folder, so its backups fail: see `shoal status`".into(),
             );
         }
         if facts.down.contains(&set.node_id) {
