@@ -10,13 +10,13 @@ use shoal_api_backend::{Error, Result, Standbys, VolumeRecords};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{RestorePlan, RestoreStep, SourceKind};
 use shoal_api_types::event::STACK;
-use shoal_api_types::labels::{ServiceOptions, is_disposable};
+use shoal_api_types::labels::{BACKUP_EXCLUDE, ServiceOptions, allows_partial, is_disposable};
 use shoal_api_types::swarm::PromoteRequest;
 use shoal_node_core_backup::dumps;
 use shoal_node_core_cluster::volumes::restore::{Restore, lost};
 use shoal_node_core_cluster::volumes::{records, restore_hold};
 use shoal_raft_objects::standby::Phase;
-use shoal_raft_objects::{Service, TaskState};
+use shoal_raft_objects::{BackupTarget, Service, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -114,6 +114,42 @@ pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Prog
 }
 
 impl Scheduler {
+    /// Describes the anonymous volumes without which a whole restore is incomplete. `backup restore NAME` only warns of them,
+    /// because scripts start their services after it.
+    pub(super) fn lacked_volumes(&self, order: &Order, chosen: &[Choice]) -> Result<BTreeSet<String>> {
+        let mut all = BTreeSet::new();
+        if !(order.is_whole() && (order.is_managed || order.is_all())) {
+            return Ok(all);
+        }
+        let state = self.state()?.unwrap_or_default();
+        let targets = self.swarm.known::<BackupTarget>().unwrap_or_default();
+        for Backup { source, .. } in chosen.iter().flat_map(|choice| &choice.backup) {
+            let (name, subject) = (&source.name, &source.subject);
+            // A default target allows partial backups without the user's label.
+            let is_default = targets
+                .iter()
+                .any(|target| target.name == source.target && target.default);
+            let service = state.service_named(&subject.owner);
+            if (subject.allows_partial && !is_default)
+                || service.is_some_and(|own| allows_partial(&own.spec.labels))
+            {
+                continue;
+            }
+            let is_anonymous = |what: &&String| what.trim_start_matches("the ").starts_with("anonymous");
+            for what in subject.skipped.iter().filter(is_anonymous) {
+                let label = match what.split_once(" at ") {
+                    Some((_, path)) => format!("{BACKUP_EXCLUDE}={path}"),
+                    None => "shoal.volumes.allow-partial=true".to_owned(),
+                };
+                all.insert(format!(
+                    "{name} is restored without {what}, which no backup has: keep such data in a named volume, or accept \
+                     this with the label {label}"
+                ));
+            }
+        }
+        Ok(all)
+    }
+
     /// The commands that load each dump.
     pub(super) async fn how_to_load(&self, order: &Order, dumps: &[Choice]) -> Result<Vec<String>> {
         let mut all = Vec::new();

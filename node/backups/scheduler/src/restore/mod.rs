@@ -48,6 +48,8 @@ struct Outcome {
     restored: Vec<String>,
     /// Describes the mounts of those that their versions lack.
     omitted: Vec<String>,
+    /// Describes those of them that make the restore a failure.
+    lacked: BTreeSet<String>,
     /// For [`Order::restored_folders`].
     folders: Vec<(String, String)>,
     kept: Vec<KeptCopy>,
@@ -259,6 +261,7 @@ impl Scheduler {
             return progress.conclude("restore", failed).map(|()| outcome);
         }
         outcome.omitted = application::warn_of_mismatch(order, &chosen, progress);
+        outcome.lacked = self.lacked_volumes(order, &chosen)?;
         for batch in chosen.chunks(if order.is_managed { usize::MAX } else { 1 }) {
             if let Err(error) = Box::pin(self.restore_together(order, batch, &mut outcome, progress)).await {
                 failed.push((
@@ -337,7 +340,9 @@ impl Scheduler {
             self.await_started(name, &mut outcome, progress).await?;
         }
         let steps = Box::pin(self.how_to_load(order, &outcome.dumps)).await?;
-        outcome.not_started.extend(steps);
+        outcome
+            .not_started
+            .extend(steps.into_iter().chain(outcome.lacked));
         match outcome.not_started.is_empty() {
             true => Ok(summary),
             false => Err(Error::system(format!(
