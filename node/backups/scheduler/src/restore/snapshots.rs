@@ -11,6 +11,7 @@ use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{Origin, STANDBY_VERSION, Source, SourceKind, StoredSnapshot};
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::{records, restoring, retention};
+use shoal_node_core_cluster::data::{self, DataSet};
 
 /// The backups of one run begin at different times at two targets.
 const TWIN_SECONDS_MAX: i64 = 600;
@@ -33,10 +34,20 @@ impl Scheduler {
         let (request, meant) = (&order.request, &order.meaning.sources);
         let version = Some(request.version.as_str())
             .filter(|version| !matches!(*version, "" | "latest" | STANDBY_VERSION));
+        // A service that the user has removed since the recovery waits for nothing.
+        let sets = data::sets(&self.state()?.unwrap_or_default());
+        let is_removed = |source: &Source| {
+            let has_owner = |set: &DataSet| set.members.iter().any(|(name, _)| *name == source.subject.owner);
+            !source.active
+                && source.subject.kind == SourceKind::Service
+                && sets.iter().any(|set| set.removed && has_owner(set))
+        };
+        let waits =
+            |source: &Source| source.awaits_restore && !source.subject.is_global() && !is_removed(source);
         let needed = records::to_restore(
             meant
                 .iter()
-                .filter(|source| !order.is_all() || (source.awaits_restore && !source.subject.is_global()))
+                .filter(|source| !order.is_all() || waits(source))
                 .cloned()
                 .collect(),
         );
