@@ -44,7 +44,7 @@ pub(crate) struct Scene<'d, 's> {
     pub running: &'d mut BTreeMap<TaskId, Time>,
     pub drains: &'d Drains,
     pub ids: &'d mut dyn IdSource,
-    /// The service waits for its dependencies.
+    /// The service keeps its running version: it waits for its dependencies, or no node fits the new one.
     pub held: bool,
 }
 
@@ -134,6 +134,10 @@ fn orchestrate(
         return ControlFlow::Continue(earliest(wake_at, job::reconcile(scene, service)));
     } else if scene.held {
         replacement::version::while_held(scene.draft.state(), service).map(Arc::new)
+    } else if let Some(running) = replacement::version::while_unplaceable(scene.draft.state(), service) {
+        update::stop_without_node(scene, service);
+        scene.held = true;
+        Some(Arc::new(running))
     } else {
         let released = current(scene, service);
         (!update::stops_on_failures(scene, &released)).then(|| current(scene, service))

@@ -4,11 +4,12 @@
 //! with the version that it ran, and the update replaces it like any other: once its successor is prepared.
 
 use super::pair::{is_serving, predecessor};
+use crate::constraint;
 use crate::orchestrator::depends::{has_hold_status, is_any_unfinished};
-use crate::orchestrator::{is_dirty, replica_tasks, update};
+use crate::orchestrator::{global, is_dirty, replica_tasks, update};
 use crate::task::{by_age, is_on_lost_node, is_wanted, version_of, was_stopped};
-use shoal_raft_objects::service::UpdateState;
-use shoal_raft_objects::{Service, StopReason, Task, TaskState};
+use shoal_raft_objects::service::{ModeKind, UpdateState};
+use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -62,6 +63,27 @@ pub(crate) fn while_held(state: &State, service: &Service) -> Option<Service> {
     let was_waiting = || model.meta.touched > service.meta.version && is_any_unfinished(state, service);
     (!was_stopped(model) || (has_hold_status(service) && (update::is_paused(service) || was_waiting())))
         .then(|| version_of(service, model))
+}
+
+/// The version that a global service keeps because its new constraints leave it no node.
+pub(crate) fn while_unplaceable(state: &State, service: &Service) -> Option<Service> {
+    let fits = |node: &Arc<Node>| global::qualifies(service, node);
+    if service.spec.mode.kind() != ModeKind::Global || state.nodes().iter().any(fits) {
+        return None;
+    }
+    // A later change of the node, such as the removal of a label, scales the service down instead.
+    let is_excluded_by_update = |task: &Arc<Task>| {
+        let node = state
+            .node(&task.node_id)
+            .filter(|_| task.desired < TaskState::Remove);
+        node.is_some_and(|node| {
+            (node.meta.version < service.meta.version || update::is_paused(service))
+                && constraint::satisfies(node, &task.spec)
+                && !constraint::satisfies(node, &service.spec.task_template)
+        })
+    };
+    let is_excluded = state.tasks_of_service(&service.id).any(is_excluded_by_update);
+    while_held(state, service).filter(|_| is_excluded)
 }
 
 /// Whether an update must leave time to `task`, with which its replica returns to the earlier version.

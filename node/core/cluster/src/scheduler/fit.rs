@@ -76,11 +76,13 @@ pub(crate) fn elsewhere(state: &State, task: &Task) -> bool {
 
 /// Whether the unassigned `new` has been refused, and would be again.
 pub(crate) fn nowhere(state: &State, new: &Task) -> bool {
-    if new.status.err.is_empty() || in_place(state, new).is_some() {
-        return false;
-    }
+    !new.status.err.is_empty() && in_place(state, new).is_none() && !anywhere(state, new)
+}
+
+/// Whether some node has room for `new` beside its present tasks.
+pub(crate) fn anywhere(state: &State, new: &Task) -> bool {
     let mut fit = Fit::new(state, new);
-    !state.nodes().iter().any(|node| fit.on(node, &BTreeSet::new()))
+    state.nodes().iter().any(|node| fit.on(node, &BTreeSet::new()))
 }
 
 /// The task that `new` replaces, if it fits in that one's place.

@@ -9,6 +9,7 @@ use shoal_raft_objects::{Node, Task};
 pub(crate) const NO_NODE: &str = "no suitable node";
 /// The causes of a stopped update that no task's error shows.
 pub(crate) const DEADLINE: &str = "the progress deadline";
+pub(crate) const CONSTRAINTS: &str = "constraints that no available node meets";
 pub(crate) const FETCH: &str = "failure to fetch the image";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -103,7 +104,9 @@ pub fn names_task(reason: &str, id: &str) -> bool {
 
 /// Whether an update's message has a cause that would be lost with it.
 pub(crate) fn has_own_cause(message: &str) -> bool {
-    message.contains(DEADLINE) || message.contains(FETCH)
+    [CONSTRAINTS, DEADLINE, FETCH]
+        .iter()
+        .any(|cause| message.contains(cause))
 }
 
 /// `: CAUSE` from the message of a completed rollback; empty if it names none.

@@ -170,6 +170,62 @@ fn a_successor_is_prepared_in_the_place_of_its_predecessor() {
 }
 
 #[test]
+fn a_global_service_survives_constraints_that_no_node_meets() {
+    let mut world = deploy(World::new(1, 2), "mode=global");
+    let old = containers(&world);
+    play(&mut world, "update web constraint=node.id==typo env=A=1; run 5s");
+    assert!(message(&world).starts_with("update paused due to constraints"));
+    assert_eq!(containers(&world), old);
+    play(&mut world, "rollback web; run 5s");
+    assert_eq!(containers(&world), old);
+
+    play(
+        &mut world,
+        "update web constraint=node.id==typo action=rollback; run 5s",
+    );
+    assert!(message(&world).starts_with("rollback completed"));
+    assert_eq!(containers(&world), old);
+
+    play(
+        &mut world,
+        "update web constraint=node.id==typo action=pause; run 5s",
+    );
+    play(&mut world, "crash web; run 20s");
+    assert_eq!(spread(&world), [1, 1]);
+    assert_ne!(containers(&world), old);
+    play(&mut world, "update web constraint=node.id==n2; run 20s");
+    assert_eq!(spread(&world), [0, 1]);
+}
+
+#[test]
+fn a_global_service_leaves_its_last_node_with_the_label() {
+    let mut world = World::new(1, 1);
+    play(&mut world, "label n1 edge=yes");
+    let mut world = deploy(world, "mode=global");
+    play(&mut world, "update web constraint=node.labels.edge==yes; run 5s");
+    assert_eq!(spread(&world), [1]);
+    play(&mut world, "label n1 edge=no; run 5s");
+    assert_eq!(spread(&world), [0]);
+}
+
+#[test]
+fn a_replica_without_a_node_does_not_block_an_update() {
+    for limit in ["max=1", "port=80"] {
+        for (loss, back) in [("kill n3", "boot n3"), ("drain n3", "activate n3")] {
+            let mut world = deploy(World::new(1, 3), &format!("replicas=3 {limit}"));
+            play(&mut world, &format!("{loss}; run 30s"));
+            let old = containers(&world);
+            play(&mut world, "update web env=A=1; run 30s");
+            assert_eq!(message(&world), "update completed", "{limit}; {loss}");
+            assert_eq!(spread(&world), [1, 1, 0]);
+            assert!(containers(&world).iter().all(|task| !old.contains(task)));
+            play(&mut world, &format!("{back}; run 30s"));
+            assert_eq!(spread(&world), [1, 1, 1]);
+        }
+    }
+}
+
+#[test]
 fn two_services_exchange_their_ports() {
     let mut world = deploy(World::new(1, 1), "port=80");
     play(

@@ -24,6 +24,7 @@ use super::{Scene, current, rebalance};
 use crate::moves;
 use crate::replacement::{self, is_serving};
 use crate::scheduler::filter::disk;
+use crate::scheduler::fit;
 use crate::step::earliest;
 use crate::task::{self, is_over};
 use fetches::Fetches;
@@ -125,10 +126,23 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
             break;
         }
         let mut new = task::new(service, slot.number, slot.node.clone(), scene.wall(), scene.ids);
-        new.by_update = true;
+        // A replica that had no node, and still has none, would hold its lane and keep the running ones outdated.
+        new.by_update = !(is_unplaced(slot)
+            && slots.iter().any(Slot::is_running)
+            && !fit::anywhere(scene.draft.state(), &new));
         replacement::request(scene.draft, slot, new, StopReason::Updated);
     }
     progress.wake_at
+}
+
+/// Fails the update of a global service that no node fits. It has no task whose deadline could pass.
+pub(crate) fn stop_without_node(scene: &mut Scene<'_, '_>, service: &Service) {
+    let service = &*current(scene, service);
+    if !is_paused(service) {
+        status::begin(scene, service, 0);
+        let service = &*current(scene, service);
+        stop(scene, service, &UpdatePolicy::of(service), Cause::NoNode);
+    }
 }
 
 fn stop(scene: &mut Scene<'_, '_>, service: &Service, policy: &UpdatePolicy, cause: Cause) {
@@ -243,6 +257,11 @@ fn look(scene: &Scene<'_, '_>, service: &Service, slot: &Slot) -> Look {
         Some(task) if task.by_update || several => Look::Taken(task),
         Some(_) => Look::Clean,
     }
+}
+
+fn is_unplaced(slot: &Slot) -> bool {
+    let mut wanted = slot.wanted().peekable();
+    wanted.peek().is_some() && wanted.all(|task| task.node_id.is_empty() && !task.status.err.is_empty())
 }
 
 fn is_on_closed_node(state: &State, slot: &Slot) -> bool {

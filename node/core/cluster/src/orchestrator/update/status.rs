@@ -2,7 +2,7 @@
 
 use super::policy::FailureAction;
 use crate::orchestrator::Scene;
-use crate::status::text::{self, DEADLINE, FETCH};
+use crate::status::text::{self, CONSTRAINTS, DEADLINE, FETCH};
 use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, ServiceSpec, TaskId, Time, UpdateStatus};
@@ -15,6 +15,7 @@ pub(super) enum Cause {
     Deadline(String),
     /// With the node and its error.
     Fetch(String),
+    NoNode,
 }
 
 pub(crate) fn is_under_way(service: &Service) -> bool {
@@ -89,6 +90,7 @@ pub(super) fn stop(state: &State, service: &mut Service, action: FailureAction, 
         Cause::TaskEnded(task) => format!("due to failure or early termination of task {task}"),
         Cause::Deadline(why) => format!("due to {DEADLINE}: {why}"),
         Cause::Fetch(why) => format!("due to {FETCH} on {why}"),
+        Cause::NoNode => format!("due to {CONSTRAINTS}; the running tasks are kept"),
     };
     let obstacle =
         crate::volumes::rollback_obstacle(state, service).filter(|_| action == FailureAction::Rollback);
