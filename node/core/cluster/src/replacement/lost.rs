@@ -15,7 +15,7 @@ use crate::task::{
     by_age, ended_by_itself, is_assigned, is_desired, is_on_lost_node, is_over, is_wanted, occupies,
 };
 use crate::{enforcer, liveness, volumes};
-use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
+use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -56,6 +56,20 @@ pub(crate) fn settle(draft: &mut Draft<'_>, service: &Service) -> Option<Time> {
         let is_replaced = others.iter().any(|other| has_taken_over(state, other));
         let is_final = ended_by_itself(&task) && !task.status.node_fault && !restart::allowed(&task);
         let leaves = enforcer::must_leave(state, service, &task);
+        // A replacement that is under way stays until a node that has returned could report the end of the original.
+        let is_starting = |other: &Arc<Task>| is_assigned(other) && other.status.state < TaskState::Running;
+        let confirmed_at = state
+            .node(&task.node_id)
+            .filter(|_| !is_on_lost_node(state, &task))
+            .map(|node| confirmation_time(state, node));
+        if leaves.is_none()
+            && !is_over(&task)
+            && others.iter().any(is_starting)
+            && confirmed_at.is_some_and(|at| draft.now < at)
+        {
+            wake_at = earliest(wake_at, confirmed_at);
+            continue;
+        }
         let returns = match judge_spare(state, service, &task, &others, draft.now) {
             _ if leaves.is_some() => false,
             Some(Spare::Stays(until)) => {
@@ -79,6 +93,11 @@ pub(crate) fn settle(draft: &mut Draft<'_>, service: &Service) -> Option<Time> {
         }
     }
     wake_at
+}
+
+/// A host that has booted is ready before it reports that its tasks have ended.
+fn confirmation_time(state: &State, node: &Node) -> Time {
+    node.status.since.after(liveness::grace(state))
 }
 
 enum Spare {
@@ -107,8 +126,7 @@ fn judge_spare(
     let serves = others.iter().any(|other| has_taken_over(state, other));
     let is_needed =
         || !node.is_in_service() && reachable(state, service).all(|other| other.slot == task.slot);
-    // A host that has booted is ready before it reports that its tasks have ended.
-    let confirmed_at = node.status.since.after(liveness::grace(state));
+    let confirmed_at = confirmation_time(state, node);
     Some(match is_lost {
         true if serves || is_needed() => Spare::Stays(None),
         false if serves && now < confirmed_at => Spare::Stays(Some(confirmed_at)),

@@ -2,7 +2,7 @@
 
 use crate::across_nodes::{ok, words};
 use crate::mesh::LIMIT;
-use shoal_tests_cluster::Cluster;
+use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::eventually;
 use std::time::Duration;
 
@@ -68,4 +68,33 @@ fn replacements_get_the_addresses_of_a_drained_node() {
     eventually("the manager runs all replicas", 2 * LIMIT, || {
         (c.pids(0).len() == 9).then_some(())
     });
+}
+
+#[test]
+#[ignore = "takes half a minute"]
+fn a_starting_replacement_stays_when_the_host_has_rebooted() {
+    let mut c = Cluster::form(1, 1);
+    ok(&c.hosts[0], "node update --availability pause host1");
+    let create = "service create -d --no-resolve-image --name web --stop-signal KILL --health-interval 1s --health-retries 100";
+    let program = ["--health-cmd", "test -e /up", IMAGE, "sleep", "1000"];
+    c.hosts[0].docker_ok(&[&words(create)[..], &program[..]].concat());
+    let container =
+        |c: &Cluster, host| eventually("a container runs", LIMIT, || c.pids(host).into_keys().next());
+    ok(&c.hosts[1], &format!("exec {} touch /up", container(&c, 1)));
+    c.await_running(0, "web", 1, LIMIT);
+    ok(&c.hosts[0], "node update --availability active host1");
+
+    c.hosts[1].crash();
+    let replacement = container(&c, 0);
+    c.hosts[1].start();
+    c.await_ready(2);
+    std::thread::sleep(Duration::from_secs(6));
+    let tasks = ok(&c.hosts[0], "service ps --no-trunc web");
+    assert!(
+        c.pids(0).contains_key(&replacement),
+        "the replacement is gone: {tasks}"
+    );
+    ok(&c.hosts[0], &format!("exec {replacement} touch /up"));
+    c.await_running(0, "web", 1, LIMIT);
+    assert_eq!(c.tasks(0, "web").len(), 2, "{tasks}");
 }
