@@ -2,7 +2,9 @@
 
 use crate::task::is_desired;
 use shoal_node_core_network::overlay::Evidence;
-use shoal_raft_objects::{ConditionKind, FeatureLevel, NetworkId, Node, NodeId, NodeState, Task, TaskState};
+use shoal_raft_objects::{
+    ConditionKind, FeatureLevel, HoldReason, NetworkId, Node, NodeId, NodeState, Task, TaskState,
+};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,6 +58,27 @@ impl Round {
                 .iter()
                 .map(|host| (host.id.clone(), evidence(host)))
                 .collect(),
+        }
+    }
+
+    /// Asks the same witnesses which of the hosts that are down and still get requests have stalled.
+    pub fn for_stalls(&self, state: &State) -> Self {
+        let nodes = self.hosts.keys().filter_map(|id| state.node(id));
+        // During an upgrade, the shims may be too old to reply.
+        let due = nodes.filter(|node| {
+            node.status.state == NodeState::Down
+                && node.is_in_service()
+                && node
+                    .hold()
+                    .is_none_or(|hold| hold.reason != HoldReason::DaemonRestart)
+        });
+        let hosts: BTreeMap<_, _> = due.map(|node| (node.id.clone(), Evidence::Processes)).collect();
+        match hosts.is_empty() {
+            true => Self::default(),
+            false => Self {
+                witnesses: self.witnesses.clone(),
+                hosts,
+            },
         }
     }
 

@@ -64,6 +64,9 @@ pub(crate) fn problems(
             NodeState::Down => {
                 "check the host, its daemon and its network; if it was reinstalled, repeat shoal swarm up"
             }
+            NodeState::Ready if is_unreachable => {
+                "check that its cluster port (2377/tcp by default) is open to the other managers, and run shoal status on it"
+            }
             _ => "check the host, its daemon and its network",
         }
         .into(),
@@ -106,9 +109,8 @@ fn down(node: &Node, now: Now) -> Problem {
         "" => "it sends no heartbeats".to_owned(),
         message => message.to_owned(),
     };
-    // Each node finds stalled hosts for itself, and the managers do not learn of them.
     if node.is_in_service() {
-        reason += "; its tasks get requests unless the whole host has stalled";
+        reason += "; its tasks still get requests";
     }
     if let Some(hold) = node.hold() {
         let left = human(hold.until.since(now.clock).as_secs() as i64).to_lowercase();
@@ -152,7 +154,7 @@ fn of_managers(problem: Problem) -> Problem {
     Problem {
         id: format!("cluster/{}", problem.code),
         name: "Managers".into(),
-        hint: "start the missing managers, and check the network between them".into(),
+        hint: "start any manager that is down, and check that the managers' cluster port (2377/tcp by default) is open".into(),
         ..problem
     }
 }

@@ -53,16 +53,22 @@ pub fn stored(state: &State, known: &Node, reported: &NodeDescription) -> Option
     boot.filter(|_| state.managers_support(FeatureLevel::V8))
 }
 
-/// Whether a new boot at `addr` may succeed that of `known`, which does not respond. The only manager has no other cluster to
-/// judge it: its copy is a cluster of its own.
+/// Whether a new boot at `addr` may succeed that of `known`, which does not respond. The copy of a cluster's only node
+/// is a cluster of its own.
 pub fn may_succeed(state: &State, known: &Node, reported: &NodeDescription, addr: &str) -> bool {
     let (Some(old), Some(new)) = (&known.description.boot, admitted(reported)) else {
         // A node that went back to an earlier release cannot be asked.
         return true;
     };
     reported.boot.as_ref().is_some_and(|boot| boot.takes_over)
-        || (known.manager.is_some() && state.managers().count() == 1)
+        || (known.manager.is_some() && state.nodes().len() == 1)
         || is_same_machine(old, &new, has_address_of(known, reported, addr))
+}
+
+/// Whether a manager may announce its address. No other manager can refuse a copy of the only one, so the workers would follow it
+/// into its older state. Several managers have to find each other before any boot is admitted.
+pub fn may_announce(state: &State, node: &NodeId, own_boot: &str) -> bool {
+    state.managers().count() > 1 || rival(state, node, own_boot).is_none()
 }
 
 /// An equal UUID is no proof by itself: containers share it, and some firmware has a constant.

@@ -16,6 +16,7 @@ pub(super) struct Probes {
     request: Mutex<Option<oneshot::Sender<(Vec<NodeId>, Time)>>>,
     /// Of one round at most, since the next one waits for the control loop.
     results: Mutex<Vec<(NodeId, bool, Time, Time)>>,
+    stalled: Mutex<Vec<NodeId>>,
 }
 
 impl Probes {
@@ -23,6 +24,9 @@ impl Probes {
     pub fn exchange(&self, view: &State, liveness: &mut Memory, now: Time) {
         for (node, responds, suspected, at) in self.results.lock().drain(..) {
             liveness.probed(&node, responds, suspected, at);
+        }
+        for node in self.stalled.lock().drain(..) {
+            liveness.stalled(&node);
         }
         if let Some(request) = self.request.lock().take() {
             let _ = request.send((liveness.suspects(view, now), now));
@@ -56,9 +60,11 @@ impl Probes {
                 .lock()
                 .push((node.clone(), responds, suspected, manager.ledger.now().clock));
         };
-        manager
-            .witnesses
-            .probe(&round, Timing::of(&state).probe_interval(), report)
-            .await;
+        let report_stall = |node: &NodeId, _| self.stalled.lock().push(node.clone());
+        let (stalls, limit) = (round.for_stalls(&state), Timing::of(&state).probe_interval());
+        tokio::join!(
+            manager.witnesses.probe(&round, limit, report),
+            manager.witnesses.probe(&stalls, limit, report_stall)
+        );
     }
 }

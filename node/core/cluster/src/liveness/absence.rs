@@ -7,6 +7,8 @@ use shoal_raft_objects::{Absence, Hold, HoldReason, Time};
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Probes {
     has_responded: bool,
+    /// Only its kernel responds. That is enough for a hold, but not for requests.
+    pub is_stalled: bool,
     /// The first and the last failure since the last response.
     failing: Option<(Time, Time)>,
 }

@@ -8,7 +8,7 @@ mod feed;
 mod silence;
 
 pub use shoal_node_core_session::Timing;
-pub use shoal_node_core_session::boot::waiting as waiting_machine;
+pub use shoal_node_core_session::boot::{may_announce, waiting as waiting_machine};
 pub use silence::Silence;
 
 use crate::draft::Draft;
@@ -99,6 +99,14 @@ impl Memory {
         }
         self.news.insert(node.clone());
         self.probes.entry(node.clone()).or_default().record(responds, at);
+    }
+
+    /// Records that no process responds on a host that has been [`probed`](Self::probed), until the node is heard of.
+    pub fn stalled(&mut self, node: &NodeId) {
+        if let Some(probes) = self.probes.get_mut(node) {
+            probes.is_stalled = true;
+            self.news.insert(node.clone());
+        }
     }
 
     /// The nodes whose hosts should be probed now.
@@ -227,6 +235,11 @@ impl Judge<'_> {
                 Some(absence::begin(responds, announced, brake, now, timing))
             }
         };
+        let is_stalled = probes.is_some_and(|probes| probes.is_stalled);
+        let absence = absence.map(|absence| Absence {
+            in_service: absence.in_service && !is_stalled,
+            ..absence
+        });
         (NodeState::Down, absence)
     }
 

@@ -52,6 +52,8 @@ pub enum Evidence {
     /// From the beacon at this address, or from a task: shims of earlier builds hold no beacon.
     Beacon(Ipv4Addr),
     Tasks,
+    /// From a process. A witness sends no probe for it, and names only the hosts that its own rounds have found stalled.
+    Processes,
 }
 
 impl Evidence {
@@ -59,6 +61,7 @@ impl Evidence {
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "tasks" => Some(Self::Tasks),
+            "processes" => Some(Self::Processes),
             address => address.parse().ok().map(Self::Beacon),
         }
     }
@@ -69,6 +72,7 @@ impl fmt::Display for Evidence {
         match self {
             Self::Beacon(address) => write!(f, "{address}"),
             Self::Tasks => f.write_str("tasks"),
+            Self::Processes => f.write_str("processes"),
         }
     }
 }
@@ -204,7 +208,7 @@ impl Paths {
         HostProbe {
             beacon: match evidence {
                 Evidence::Beacon(address) => Some((beacon_mac(node), address)),
-                Evidence::Tasks => None,
+                Evidence::Tasks | Evidence::Processes => None,
             },
             pings: self
                 .remotes

@@ -224,9 +224,5 @@ fn a_down_node_promises_no_requests_to_a_stalled_host() {
         let found = crate::nodes::problems(&scene.node, &[], true, false, Default::default());
         let down = found.iter().find(|found| found.code == "node-down").unwrap();
         assert_eq!(down.reason.contains("requests"), in_service);
-        assert_eq!(
-            down.reason.ends_with("unless the whole host has stalled"),
-            in_service
-        );
     }
 }

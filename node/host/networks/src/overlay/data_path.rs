@@ -167,7 +167,13 @@ impl OverlayNetworks {
         hosts: Vec<(NodeId, Evidence)>,
         timeout: Duration,
     ) -> Result<Vec<(NodeId, bool)>> {
-        let paths = self.0.inner.overlay.now.lock().paths();
+        let mut now = self.0.inner.overlay.now.lock();
+        let (paths, stalled) = (now.paths(), now.stalls.nodes());
+        drop(now);
+        if hosts.iter().all(|(_, evidence)| *evidence == Evidence::Processes) {
+            let found = hosts.into_iter().filter(|(node, _)| stalled.contains(node));
+            return Ok(found.map(|(node, _)| (node, false)).collect());
+        }
         let probes = hosts
             .into_iter()
             .map(|(node, evidence)| (paths.liveness_probe(&node, evidence), node));

@@ -96,6 +96,25 @@ fn requests_avoid_stopped_processes_but_not_a_stopped_daemon() {
 }
 
 #[test]
+#[ignore = "takes 30 s"]
+fn the_only_replica_on_a_stalled_host_gets_a_spare() {
+    let c = Cluster::form(1, 2);
+    servers(&c, "web", 1, &words("-p 8080:80 --constraint node.role==worker"));
+    let serving = |what: &str| eventually(what, LIMIT, || request(&c.hosts[0], PUBLISHED));
+    let original = serving("the replica responds");
+    let before = [1, 2].map(|host| c.pids(host));
+    let host = &c.hosts[1 + usize::from(before[0].is_empty())];
+
+    host.freeze(true);
+    assert_ne!(serving("a spare responds within half of the hold"), original);
+    host.freeze(false);
+    eventually("the spare gives way", LIMIT, || {
+        ([1, 2].map(|host| c.pids(host)) == before).then_some(())
+    });
+    assert_eq!(serving("the original responds"), original);
+}
+
+#[test]
 #[ignore = "takes 50 s"]
 fn requests_avoid_the_task_of_a_dead_only_manager() {
     let mut c = serving();
