@@ -101,6 +101,8 @@ impl Inner {
     async fn description(&self) -> NodeDescription {
         let mut description = self.executor.describe().await;
         description.set_feature_level(FeatureLevel::CURRENT);
+        // It lacks its id here, and a stored boot would keep the session's from being recorded.
+        description.boot = None;
         description
     }
 }

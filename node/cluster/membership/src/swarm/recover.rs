@@ -130,7 +130,17 @@ async fn salvage(log: &Config) -> std::result::Result<State, SwarmError> {
             Err(error) if error.is_in_use() && begun.elapsed() < LOG_IN_USE => {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
-            state => return Ok(state?),
+            Ok(state) => return Ok(state),
+            Err(error) => {
+                return Err(match raft::damage(log, &error) {
+                    Some(why) => Error::system(format!(
+                        "cannot recover the swarm from this manager, because its Raft log is damaged: {why}; repeat the command on \
+                         another manager, or recover from a backup with `shoal backup recover`"
+                    ))
+                    .into(),
+                    None => error.into(),
+                });
+            }
         }
     }
 }
@@ -184,6 +194,8 @@ fn writes(
         if node.id == me.node {
             // The log may end before its last renewal, and after expiry a node is known by this record.
             node.certificate_serial.clone_from(&me.serial);
+            // The command confirms this machine, which may have only a copy of the state.
+            node.description.boot = None;
         }
         if node.id == me.node && !request.availability.is_empty() {
             node.spec.availability = availability_from(&request.availability)?;

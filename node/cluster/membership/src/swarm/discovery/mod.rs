@@ -15,6 +15,7 @@ use crate::relocation::{ip_of, translated};
 use link::{Announcement, Link};
 use shoal_api_wire::membership::LocateResponse;
 use shoal_node_agent::ManagerPeer;
+use shoal_node_core_cluster::liveness;
 use shoal_node_manager::Manager;
 use shoal_node_manager::serve::{Candidate, Sighting};
 use shoal_raft_consensus::epoch;
@@ -153,6 +154,12 @@ impl Search {
     async fn announce(&mut self, seeking: bool) {
         let Some(link) = &self.link else { return };
         let me = self.membership.credentials.identity();
+        let agent = self.membership.agent();
+        let boot = agent.as_ref().map_or("", |agent| agent.boot());
+        let manager = self.membership.manager();
+        if manager.is_some_and(|manager| !liveness::may_announce(&manager.ledger.state(), &me.node, boot)) {
+            return;
+        }
         let announcement = Announcement {
             cluster: me.cluster,
             seeking,
