@@ -27,7 +27,11 @@ pub fn of<'a>(set: &Set, all: impl Iterator<Item = &'a Source>) -> Coverage<'a> 
                 .filter(|source| saves(&source.subject, item))
         };
         let is_in = |top: &String| below(item, top).is_some();
-        let lacks = |last: &GoodBackup| !last.sizes.is_empty() && !last.sizes.keys().any(is_in);
+        // A job of 0.4.0 reports no sizes, and saves no host folder.
+        let lacks = |last: &GoodBackup| match last.sizes.is_empty() {
+            true => item.starts_with('/'),
+            false => !last.sizes.keys().any(is_in),
+        };
         if savers().next().is_none() {
             continue;
         }

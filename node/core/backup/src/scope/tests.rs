@@ -132,6 +132,14 @@ fn a_default_target_gets_the_rest_once() {
 }
 
 #[test]
+fn a_backup_by_the_previous_release_has_no_folder() {
+    let mut source = backed_up(&wanted(&scope(true), "db a /srv")[0]);
+    source.last = Some(GoodBackup::default());
+    let added = coverage::of(&sets("n", &["db a /srv"])[0], [&source].into_iter()).added;
+    assert_eq!(added, [crate::sets::describe("/srv")]);
+}
+
+#[test]
 fn a_series_without_its_folders_keeps_its_scope_until_it_is_widened() {
     let mut scope = scope(true);
     scope.sources = vec![backed_up(&wanted(&scope, "db B=t a")[0])];
