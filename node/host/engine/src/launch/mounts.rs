@@ -11,9 +11,9 @@ use shoal_node_core_host::binds;
 use shoal_node_core_host::docker_paths::Source;
 use shoal_node_core_host::ocispec::{Mount, ReadOnly};
 use shoal_node_core_host::subids::IdMap;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{DirBuilderExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 /// The treatment of a mount whose source is absent and must not be created: a disk or a volume that is not mounted.
@@ -85,36 +85,53 @@ pub fn mounts(
     Ok(out)
 }
 
-/// Empty file systems over the kept versions in bound folders. They are writable, so that a recursive `chown` succeeds.
-pub fn cover_kept(mounts: &mut Vec<Mount>) {
-    let cover = |mount: &Mount| {
+/// Empty file systems over the kept versions in bound folders: at their tops, and at those of `shelves` that are further down, as
+/// on an inner disk. They are writable, so that a recursive `chown` succeeds.
+pub fn cover_kept(mounts: &mut Vec<Mount>, shelves: &BTreeSet<PathBuf>) {
+    let mut places = BTreeSet::new();
+    for mount in mounts.iter() {
         let Mount::Bind {
             source,
             destination,
             propagation,
+            recursive,
             ..
         } = mount
         else {
-            return None;
+            continue;
         };
-        let place = Path::new(destination).join(KEPT_DIRECTORY);
-        let is_kept = source
-            .join(KEPT_DIRECTORY)
-            .symlink_metadata()
-            .is_ok_and(|found| found.is_dir());
-        let is_mounted = |other: &Mount| Path::new(other.destination()).starts_with(&place);
         // A shared mount would cover them on the host too.
-        (is_kept && !propagation.ends_with("shared") && !mounts.iter().any(is_mounted)).then(|| {
-            Mount::Tmpfs {
-                destination: place.display().to_string(),
-                options: ["noexec", "nosuid", "nodev", "size=4k", "mode=755"]
-                    .map(String::from)
-                    .into(),
+        if propagation.ends_with("shared") {
+            continue;
+        }
+        let real = shelves.first().and_then(|_| source.canonicalize().ok());
+        let below = shelves
+            .iter()
+            .filter_map(|shelf| shelf.strip_prefix(real.as_ref()?).ok());
+        for path in below.chain([Path::new(KEPT_DIRECTORY)]) {
+            let is_shown = source.join(path).symlink_metadata().is_ok_and(|found| {
+                found.is_dir() && (*recursive || source.metadata().is_ok_and(|top| top.dev() == found.dev()))
+            });
+            let place = Path::new(destination).join(path);
+            // Another mount is at or in it, or hides it.
+            let is_mounted = |other: &Mount| {
+                let other = Path::new(other.destination());
+                other.starts_with(&place)
+                    || (place.starts_with(other) && !Path::new(destination).starts_with(other))
+            };
+            if is_shown && !mounts.iter().any(is_mounted) {
+                places.insert(place);
             }
-        })
-    };
-    let covers: Vec<_> = mounts.iter().filter_map(cover).collect();
-    mounts.extend(covers);
+        }
+    }
+    mounts.extend(places.into_iter().map(|place| {
+        Mount::Tmpfs {
+            destination: place.display().to_string(),
+            options: ["noexec", "nosuid", "nodev", "size=4k", "mode=755"]
+                .map(String::from)
+                .into(),
+        }
+    }));
 }
 
 /// Docker's data may have been removed since the container was created.
@@ -228,7 +245,7 @@ fn one(
 mod tests {
     use super::*;
     use shoal_node_core_host::subids::Extent;
-    use std::os::unix::fs::{MetadataExt, symlink};
+    use std::os::unix::fs::symlink;
 
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]

@@ -130,7 +130,8 @@ impl Preparer {
         let confinement = &*self.confinement;
         let mut out = mounts::mounts(&self.roots, confinement, record, places, Missing::Refused, held)?;
         tmpfs::take_modes(&mut out, image)?;
-        mounts::cover_kept(&mut out);
+        // Unreadable records must not keep a container from starting.
+        mounts::cover_kept(&mut out, &self.volumes.kept_shelves().unwrap_or_default());
         out.extend(granted.iter().cloned());
         out.extend(
             self.task_files

@@ -13,6 +13,7 @@ use shoal_api_types::event::STACK;
 use shoal_node_drivers_archive as archive;
 use shoal_node_drivers_volumes::Mark;
 use shoal_node_os::file;
+use std::collections::BTreeSet;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use tokio_util::sync::CancellationToken;
@@ -60,6 +61,16 @@ impl VolumeTable {
         let all = self.kept_with_parts()?;
         let is_whole = |copy: &&KeptCopy| all.iter().all(|other| place_in(other, copy).is_none());
         Ok(all.iter().filter(is_whole).cloned().collect())
+    }
+
+    /// The `.shoal-kept` directories that have kept versions, without symbolic links. Reads none of their disks.
+    pub fn kept_shelves(&self) -> Result<BTreeSet<PathBuf>> {
+        let all: Vec<KeptCopy> = records(&self.notes_directory())?;
+        let shelves = all.iter().filter_map(|copy| Path::new(&copy.location).parent());
+        Ok(shelves
+            .filter(|shelf| shelf.ends_with(shoal_api_types::backup::KEPT_DIRECTORY))
+            .map(Path::to_owned)
+            .collect())
     }
 
     fn kept_with_parts(&self) -> Result<Vec<KeptCopy>> {
