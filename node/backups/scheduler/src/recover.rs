@@ -1,12 +1,16 @@
 //! `shoal backup recover`: the images, then the cluster's state, then the target. A repeated request skips what is done.
 
 use crate::Scheduler;
+use futures_util::{StreamExt, stream};
 use shoal_api_backend::{Engines, Error, Result};
-use shoal_api_types::backup::{PauseReason, RecoverRequest, Recovered};
+use shoal_api_types::backup::{PauseReason, RecoverRequest, Recovered, Source, SourceKind, StoredSnapshot};
 use shoal_node_backups_jobs::api_error;
+use shoal_node_core_backup::serials;
 use shoal_node_core_backup::target::{CLUSTER, check_key, credentials, parse_url, repository};
-use shoal_raft_objects::BackupTarget;
+use shoal_raft_objects::{BackupSource, BackupTarget};
+use std::collections::{BTreeMap, BTreeSet};
 
+const LISTINGS_MAX: usize = 4;
 const UNTRUSTED: &str = "the trust policy does not count recovered images as local builds: build and deploy again any that it refuses";
 
 /// Continues without its client.
@@ -34,6 +38,7 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
     let is_member = !swarm.is_single_host();
     check_host(&scheduler, &target, is_member)?;
 
+    let snapshots = list_snapshots(&scheduler, &target, &state.sources).await;
     // Tasks start as soon as the state is restored, so their images come first.
     let (images, mut warnings) = jobs.recover_images(&state).await.map_err(api_error)?;
     if is_member {
@@ -63,6 +68,18 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
             .any(|old| old.name == target.name && old.append_only);
     (target.default, target.policy) = (state.default.is_some(), state.default.unwrap_or_default());
     scheduler.adopt_target(target, state.sources).await?;
+    let catch_up = |all: &mut Vec<BackupSource>| {
+        for BackupSource { source, .. } in all {
+            if source.target == state.target
+                && source.awaits_restore
+                && let Some(all) = snapshots.get(&source.repository)
+            {
+                serials::catch_up(source, all);
+            }
+        }
+        Ok(())
+    };
+    swarm.change(&catch_up).await?;
     let sources = scheduler.stored_sources().await?.into_iter();
     let sources = sources
         .filter(|source| source.target == state.target && source.awaits_restore && source.last.is_some());
@@ -74,6 +91,35 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
         sources: sources.map(|source| source.name).collect(),
         warnings,
     })
+}
+
+/// By repository, the snapshots of the services whose hosts may join with their data. A restore reports an unreadable one.
+async fn list_snapshots(
+    scheduler: &Scheduler,
+    target: &BackupTarget,
+    sources: &[Source],
+) -> BTreeMap<String, Vec<StoredSnapshot>> {
+    let mut names = BTreeSet::new();
+    for source in sources {
+        if source.subject.kind == SourceKind::Service && !source.required_counts().is_empty() {
+            names.insert(source.repository.clone());
+        }
+    }
+    let list = |name: String| async move {
+        let repository = repository(target, &name);
+        match scheduler.jobs.snapshots(&repository).await {
+            Ok(all) => (name, all),
+            Err(error) => {
+                tracing::warn!(repository = name, %error, "could not list the snapshots");
+                (name, Vec::new())
+            }
+        }
+    };
+    stream::iter(names)
+        .map(list)
+        .buffer_unordered(LISTINGS_MAX)
+        .collect()
+        .await
 }
 
 /// Accepts an empty host, or one on which this recovery has begun.

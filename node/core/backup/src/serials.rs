@@ -2,7 +2,7 @@
 //!
 //! Each backup gets a number, which is stored before it begins. So neither an interrupted backup nor a wrong clock looks like a revert.
 
-use crate::retention;
+use crate::{records, retention};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{FailureKind, JobError, JobReport, Source, SourceKind, StoredSnapshot};
 
@@ -55,6 +55,29 @@ pub fn is_data_ahead(source: &Source, all: &[Source], found: &JobReport) -> bool
                     && known.all(|other| other.created_at != own.created_at || other.is_behind(own))
             })
         })
+}
+
+/// Brings a recovered source up to the snapshots that are later than the saved state. Each has raised the count of the copy that
+/// it was taken from, so a copy that a failover or a restore has left is behind.
+pub fn catch_up(source: &mut Source, all: &[StoredSnapshot]) {
+    let Some(last) = &source.last else {
+        return;
+    };
+    let own = all.iter().find(|snapshot| snapshot.id == last.snapshot);
+    let since = own.map_or(last.time, |snapshot| snapshot.time);
+    let later = Vec::from_iter(retention::good(source, all).filter(|snapshot| snapshot.time > since));
+    let Some(latest) = later.iter().max_by_key(|snapshot| snapshot.time) else {
+        return;
+    };
+    let mut backup = records::backup_of(latest);
+    backup.counts.clone_from(&last.counts);
+    for (name, count) in &mut backup.counts {
+        let saved = later
+            .iter()
+            .filter(|snapshot| snapshot.volumes.contains(name) || snapshot.folders().contains(name));
+        count.count = count.count.saturating_add(saved.count() as u64);
+    }
+    source.last = Some(backup);
 }
 
 /// Whether the source has had no backup since the daemon `started`, which would have compared it.

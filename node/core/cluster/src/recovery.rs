@@ -77,6 +77,7 @@ pub fn left_behind(state: &State) -> Vec<Write> {
                 .iter()
                 .filter_map(|task| keep_as_stopped(state, task)),
         )
+        .chain(crate::volumes::rejoined::note_standbys(state))
         .chain(
             state
                 .standbys()

@@ -43,6 +43,15 @@ impl Jobs {
         }
     }
 
+    /// Writes nothing to the repository, not even a lock.
+    pub async fn snapshots(&self, repository: &Repository) -> Result<Vec<StoredSnapshot>> {
+        let repository = Repository {
+            read_only: true,
+            ..repository.clone()
+        };
+        self.session(&repository).await?.snapshots().await
+    }
+
     /// An empty `id` means the newest.
     pub async fn saved_state(&self, repository: &Repository, id: &str) -> Result<SavedState> {
         let session = self

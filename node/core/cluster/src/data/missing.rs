@@ -120,6 +120,9 @@ pub fn is_gone(state: &State, copy: &Volume) -> bool {
 
 /// For data that is gone while another node has files under its name. It may have moved there after the managers' state was saved.
 pub fn advice_if_moved(state: &State, copy: &Volume) -> Option<String> {
+    if let Some(question) = volumes::rejoined::question(state, copy) {
+        return Some(question);
+    }
     let name = &copy.name;
     let others = records::unclaimed(state, name).filter(|_| is_gone(state, copy));
     let nodes = others.filter_map(|other| Some(state.node(&other.node)?.display_name()));
@@ -162,7 +165,7 @@ fn newest_copy(state: &State, copy: &Volume) -> Option<(Timestamp, String)> {
     let backups = state.backup_sources().iter().filter_map(|record| {
         let (source, subject) = (&record.source, &record.source.subject);
         let has_volume = !subject.dump
-            && subject.node_id == copy.node.as_str()
+            && super::reverted::is_of_node(state, record, &copy.node)
             && source.identities.contains_key(&copy.name);
         let last = source.last.as_ref().filter(|_| has_volume)?;
         Some((last.time, format!("shoal data restore {}", record.name)))

@@ -13,8 +13,19 @@ fn backups<'a>(
     node: &'a NodeId,
 ) -> impl Iterator<Item = (&'a BackupSource, BackupCount)> {
     let all = state.backup_sources().iter();
-    all.filter(move |record| record.source.subject.node_id == node.as_str())
+    all.filter(move |record| is_of_node(state, record, node))
         .filter_map(move |record| Some((&**record, record.source.required_counts().remove(name)?)))
+}
+
+/// A recovered source names the former id of its host until its data is live again.
+pub(super) fn is_of_node(state: &State, record: &BackupSource, node: &NodeId) -> bool {
+    let subject = &record.source.subject;
+    subject.node_id == node.as_str()
+        || (record.source.awaits_restore
+            && state.node(&subject.node_id.as_str().into()).is_none()
+            && state
+                .node(node)
+                .is_some_and(|own| own.display_name() == subject.node))
 }
 
 fn newest(state: &State, name: &str, node: &NodeId) -> Option<BackupCount> {

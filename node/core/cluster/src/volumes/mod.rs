@@ -15,6 +15,7 @@ pub(crate) mod pins;
 mod placement;
 mod plan;
 pub mod records;
+pub(crate) mod rejoined;
 pub mod restore;
 pub mod restore_hold;
 mod sole;

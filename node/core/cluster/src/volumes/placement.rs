@@ -3,7 +3,7 @@
 mod recorded;
 
 use super::copies::{Place, copies};
-use super::{Affinity, Replica, VolumeName, network_owner, records, sources};
+use super::{Affinity, Replica, VolumeName, network_owner, records, rejoined, sources};
 use crate::node_loss::Policy;
 use crate::scheduler::filter::platform;
 use crate::task::{by_age, is_assigned, is_wanted, occupies};
@@ -51,12 +51,15 @@ impl Binding {
         let volume = name.shown(first);
         let text = match (first, ids.first().and_then(|id| records::get(state, &volume, id))) {
             (Some(node), _) => format!("volume {volume} is on {}{more}", node.display_name()),
-            (None, Some(record)) => format!(
-                "volume {volume} is on a removed node ({}): restore it with `shoal data restore` or `shoal volume restore`, choose another copy with \
-                 `shoal volume use`, or start without it after `{}`",
-                record.hostname,
-                records::release_command(state, record)
-            ),
+            (None, Some(record)) => match rejoined::question(state, record) {
+                Some(question) => format!("volume {volume} was on {}, but {question}", record.hostname),
+                None => format!(
+                    "volume {volume} is on a removed node ({}): restore it with `shoal data restore` or `shoal volume restore`, choose another copy with \
+                     `shoal volume use`, or start without it after `{}`",
+                    record.hostname,
+                    records::release_command(state, record)
+                ),
+            },
             (None, None) => format!("volume {volume} is on a removed node"),
         };
         Self {

@@ -1,8 +1,7 @@
 //! What to ask the nodes about their volumes, and the records that follow from their reports.
 
 use super::records::{self, changed, users};
-use super::{Affinity, Replica, prototypes};
-use crate::liveness;
+use super::{Affinity, Replica, prototypes, rejoined};
 use crate::status::text;
 use crate::task::{is_wanted, occupies};
 use shoal_node_core_host::data::host_path;
@@ -13,7 +12,6 @@ use shoal_raft_objects::{
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A reservation that no task has taken up ends after this.
@@ -111,6 +109,7 @@ pub fn forget_unused(state: &State) -> Vec<Write> {
         (state.node(&record.node).is_none() || is_unnamed(record))
             && record.state != CopyState::Current
             && users(state, record).next().is_none()
+            && !rejoined::is_awaited_standby(state, record)
     });
     gone.map(|record| delete(record)).collect()
 }
@@ -158,11 +157,12 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
                 Some(found) if found.substitute && is_expected(state, name, node) => {
                     writes.extend(absent(state, name, node, false))
                 }
-                Some(found) => match before_rejoining(state, node, found) {
+                Some(found) => match rejoined::former_record(state, reports, node, found) {
                     Some(old) => {
                         let mut new = changed(state, name, node, CopyState::Current);
                         new.last_user.clone_from(&old.last_user);
                         new.members.clone_from(&old.members);
+                        crate::data::reverted::judge(state, &mut new, found);
                         writes.extend(records::mark(state, name, &old.node, CopyState::Removed));
                         writes.extend(records::store(state, new));
                     }
@@ -228,39 +228,6 @@ pub fn of_harmless_substitutes(state: &State, node: &NodeId, report: &[FoundVolu
         names,
         accept: true,
         ..VolumeQuery::default()
-    })
-}
-
-/// The record of the same copy from before its host left the cluster and joined again, or before a restore of the cluster.
-fn before_rejoining<'a>(state: &'a State, id: &NodeId, found: &'a FoundVolume) -> Option<&'a Arc<Volume>> {
-    let node = state
-        .node(id)
-        .filter(|_| !(found.empty || found.external || found.outgoing))?;
-    // A survey may have come before the former node was marked down.
-    let is_new = |old: &Volume| {
-        records::get(state, &found.name, id).is_none_or(|own| {
-            own.state == CopyState::Found
-                && state
-                    .node(&old.node)
-                    .is_some_and(|former| liveness::is_rejoined_as(former, node))
-        })
-    };
-    let mut namesakes = state
-        .nodes()
-        .iter()
-        .filter(|other| other.description.hostname == node.description.hostname);
-    if namesakes.any(|other| other.id != *id && other.status.state != NodeState::Down) {
-        return None;
-    }
-    records::named(state, &found.name).find(|old| {
-        let used = old
-            .last_user
-            .as_ref()
-            .map_or(old.meta.updated_at, |user| user.at.max(old.meta.created_at));
-        old.state == CopyState::Current
-            && is_new(old)
-            && old.hostname == node.description.hostname
-            && used < node.meta.created_at
     })
 }
 

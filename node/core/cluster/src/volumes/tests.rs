@@ -4,6 +4,7 @@ mod forgotten_moves;
 mod guard;
 mod network_folders;
 mod placement;
+mod restored_states;
 mod sets;
 mod sole;
 mod writers;

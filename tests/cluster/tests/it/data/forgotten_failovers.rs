@@ -7,7 +7,7 @@ use crate::across_nodes::{name, ok, sh, words};
 use crate::released::commands::await_exec;
 use crate::replica_move::files;
 use crate::standby::{await_point, await_status, lose_host, promote_to};
-use shoal_api_types::backup::{SourceKind, SourceStatus};
+use shoal_api_types::backup::{GoodBackup, SourceKind, SourceStatus};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, Tool, eventually};
 use std::fs;
@@ -45,6 +45,53 @@ fn revert_failover(c: &mut Cluster) -> (usize, usize) {
     sh(&c.hosts[0], "exec db.1", "echo diverged >/d/f");
     c.hosts[standby].start();
     (owner, standby)
+}
+
+fn saved_state(c: &Cluster) -> Option<GoodBackup> {
+    let all: Vec<SourceStatus> =
+        serde_json::from_value(c.hosts[0].api("GET", "/shoal/backups", None).json()).unwrap();
+    let mut sources = all.into_iter().map(|status| status.source);
+    sources
+        .find(|source| source.subject.kind == SourceKind::Cluster)?
+        .last
+}
+
+/// Replaces the manager with one that has the state from before a failover and its backup. The old owner has joined it.
+fn recover_earlier_state() -> (Cluster, usize, usize) {
+    let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);
+    add_default_target(&c.hosts[0], &c.world);
+    let (owner, standby) = create_db(&c);
+    shoal(&c.hosts[0], "backup run", 0, &[]);
+    let earlier = saved_state(&c).unwrap().snapshot;
+    fail_over(&mut c, owner, standby);
+    shoal(&c.hosts[0], "backup run", 0, &[]);
+    c.hosts[0].crash();
+    c.hosts[owner].start();
+    let new = empty_host(&mut c.world, "new");
+    let lost = std::mem::replace(&mut c.hosts[0], new);
+    c.hosts.push(lost);
+    let store = c.world.dir().join("store");
+    let recover = format!(
+        "backup recover --key-file key --snapshot {earlier} {}",
+        store.display()
+    );
+    shoal(&c.hosts[0], &recover, 0, &[]);
+    rejoin(&c, owner);
+    await_problem(&c, owner, "may have been promoted");
+    (c, owner, standby)
+}
+
+fn rejoin(c: &Cluster, host: usize) {
+    ok(&c.hosts[host], "swarm leave");
+    join(&c.hosts[host], &c.hosts[0], "worker");
+}
+
+fn await_problem(c: &Cluster, owner: usize, text: &str) {
+    eventually(text, LIMIT, || {
+        assert_eq!(ok(&c.hosts[owner], "ps -q"), "", "older data is served");
+        let problems = c.hosts[0].api("GET", "/shoal/problems", None).text();
+        problems.contains(text).then_some(())
+    });
 }
 
 fn await_kept(c: &Cluster, host: &Host, content: &str) {
@@ -90,12 +137,7 @@ fn a_recovery_undoes_no_failover() {
         .last_promotion
         .unwrap();
     eventually("the state is saved again", LIMIT, || {
-        let all: Vec<SourceStatus> =
-            serde_json::from_value(c.hosts[0].api("GET", "/shoal/backups", None).json()).unwrap();
-        let state = all
-            .into_iter()
-            .find(|status| status.source.subject.kind == SourceKind::Cluster)?;
-        (state.source.last?.time > promotion.at).then_some(())
+        (saved_state(&c)?.time > promotion.at).then_some(())
     });
     c.hosts[0].crash();
     c.hosts[owner].start();
@@ -109,4 +151,39 @@ fn a_recovery_undoes_no_failover() {
     await_exec(new, "db.1", "cat /d/f", "new");
     shoal(new, "backup restore --all", 0, &[]);
     await_exec(new, "db.1", "cat /d/f", "new");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_state_from_before_a_failover_waits_for_a_choice() {
+    let (c, owner, standby) = recover_earlier_state();
+    rejoin(&c, standby);
+    let [old, new] = [owner, standby].map(|host| format!("volume use {}/data", name(&c.hosts[host])));
+    await_problem(&c, owner, &new);
+    shoal(&c.hosts[0], "backup restore --all", 1, &[&old, &new]);
+    shoal(&c.hosts[0], &new, 0, &[]);
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "new");
+
+    // The outdated copy is on the new standby's node.
+    assert_eq!(await_point(&c), (standby, owner));
+    promote_to(&c, owner);
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "new");
+    shoal(&c.hosts[0], "data ls db", 0, &["kept"]);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn the_old_owner_alone_yields_to_later_snapshots() {
+    let (c, owner, _) = recover_earlier_state();
+    shoal(
+        &c.hosts[0],
+        &format!("volume use {}/data", name(&c.hosts[owner])),
+        0,
+        &[],
+    );
+    await_problem(&c, owner, "older than its newest backup");
+    await_problem(&c, owner, "shoal data restore db.1");
+    shoal(&c.hosts[0], "data restore -y db.1", 0, &[]);
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "new");
+    shoal(&c.hosts[0], "data ls db", 0, &["kept"]);
 }
