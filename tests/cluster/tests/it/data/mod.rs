@@ -4,6 +4,7 @@ mod bad_disks;
 mod disks;
 mod dumps;
 mod failed_updates;
+mod folders;
 mod forgotten_failovers;
 mod forgotten_moves;
 mod gaps;
