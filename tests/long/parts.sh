@@ -38,7 +38,7 @@ part_older-builds() { previous_release=35de54590e9b7c3a07ea26942cc5b69c06c39249 
 # Stalls, cuts off, stops and upgrades daemons under HTTP load, and partitions an at-most-once service (SHOAL_ROUNDS=50).
 part_failures() {
   use_previous_release
-  SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failures:: managers_behind_nat
+  SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failures:: managers_behind_nat a_lost_key_file
 }
 
 # Cuts each stream by a restart and by a kill: with both clients, locally, over ssh and through another node.

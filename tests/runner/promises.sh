@@ -7,7 +7,7 @@ promises=(
   # Compatibility
   'tests/cluster mixed_builds'
   # Failover
-  'tests/cluster failures:: failover:: problems::faults a_rebalance_under_load managers_behind_nat'
+  'tests/cluster failures:: failover:: problems::faults a_rebalance_under_load managers_behind_nat a_lost_key_file'
   'tests/cluster certificates::faults certificates_of_two_minutes when_the_leader_is_killed_during_the_order'
   'tests/sim long_random_runs plane::failover plane::remedies random_outages'
   # Data

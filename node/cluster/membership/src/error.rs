@@ -43,7 +43,7 @@ pub enum SwarmError {
     #[error("could not start the manager: {0}")]
     Consensus(#[from] StartError),
     #[error(
-        "this manager's Raft log is damaged, so it runs as a worker: {0}; fix: start the other managers, whose quorum sends it a new log; without them, recover the swarm on another manager or from a backup"
+        "this manager's Raft log is damaged, so it runs as a worker: {0}; fix: start any other managers, whose quorum sends it a new log; without a quorum, run `shoal swarm init --force-new-cluster` on another manager, or recover from a backup with `shoal backup recover`"
     )]
     DamagedLog(String),
     #[error("cannot listen on {addr}: {source}")]

@@ -82,6 +82,33 @@ fn a_sole_locked_manager_keeps_its_damaged_log() {
     }
     has(&host.docker_err(&words("service ls")), "from a backup");
     has(&host.docker_err(&words("swarm leave")), "--force");
-    host.docker_err(&words("swarm init --force-new-cluster"));
+    has(
+        &host.docker_err(&words("swarm init --force-new-cluster")),
+        "shoal backup recover",
+    );
     assert!(is_kept_in("raft"));
+}
+
+#[test]
+#[ignore = "boots a manager three times"]
+fn a_lost_key_file_counts_as_damage() {
+    let mut c = Cluster::form(3, 0);
+    let pinned = format!("--constraint node.hostname=={}", c.hosts[2].name);
+    c.sleepers(0, "db", 1, &words(&pinned));
+    let swarm = c.hosts[2].data_root().join("swarm");
+    let wrong = [&b"shoal-key 1\n"[..], &[7; 32]].concat();
+    for content in [Some(Vec::new()), Some(wrong), None] {
+        c.hosts[2].crash();
+        match &content {
+            Some(bytes) => fs::write(swarm.join("raft/key"), bytes).unwrap(),
+            None => fs::remove_file(swarm.join("raft/key")).unwrap(),
+        }
+        c.hosts[2].start();
+        eventually("its replica runs", LIMIT, || c.pids(2).pop_first());
+        eventually("the manager runs", LIMIT, || {
+            error(&c.hosts[2]).is_empty().then_some(())
+        });
+        await_managers(&c.hosts[0], 3);
+        assert_eq!(fs::read(swarm.join("raft.damaged/key")).ok(), content);
+    }
 }

@@ -17,7 +17,7 @@ use shoal_node_manager::Ledger;
 use shoal_node_manager::Manager;
 use shoal_node_manager::Peers;
 use shoal_node_manager::autolock::{self, Autolock};
-use shoal_raft_consensus::{Config, Consensus, Dial, Peer, State, Stream};
+use shoal_raft_consensus::{Config, Consensus, DataKey, Dial, KeyError, Peer, StartError, State, Stream};
 use shoal_raft_objects::{NodeId, RaftId};
 use std::io;
 use std::sync::Arc;
@@ -155,10 +155,30 @@ pub(crate) async fn open(
         credentials: membership.credentials.clone(),
         hints: membership.peers.hints.clone(),
     });
-    match Consensus::start(config(membership, parts, id), dialer).await {
-        Err(error) if error.is_damaged() => Err(SwarmError::DamagedLog(error.to_string())),
-        started => Ok(started?),
+    let config = config(membership, parts, id);
+    Consensus::start(config.clone(), dialer)
+        .await
+        .map_err(|error| match damage(&config, &error) {
+            Some(why) => SwarmError::DamagedLog(why),
+            None => error.into(),
+        })
+}
+
+/// Says what is damaged, if that is why the log did not open. A log is as unreadable without its key.
+pub(super) fn damage(log: &Config, error: &StartError) -> Option<String> {
+    if error.is_damaged() {
+        return Some(error.to_string());
     }
+    if log.key.is_some() || error.is_disk_full() || !log.dir.exists() {
+        return None;
+    }
+    let path = DataKey::path(&log.dir);
+    let fault = match DataKey::load(&path) {
+        Ok(None) => "missing",
+        Err(KeyError::Format { .. }) => "empty or invalid",
+        Ok(Some(_)) | Err(KeyError::Io { .. }) => return None,
+    };
+    Some(format!("its key file {} is {fault}", path.display()))
 }
 
 pub(super) fn config(membership: &Membership, parts: &super::Inner, id: RaftId) -> Config {
