@@ -56,6 +56,9 @@ pub enum TakeOverError {
     Failed(String),
 }
 
+/// Looks a secret up by its id.
+pub type FindSecret = Box<dyn Fn(&str) -> Option<shoal_raft_objects::Secret> + Send>;
+
 pub struct Config {
     /// Who this node is; replaced in place when its certificate is renewed.
     pub credentials: Credentials,
@@ -76,6 +79,8 @@ pub struct Config {
     pub ingress: Option<Arc<dyn IngressHost>>,
     pub dial_back: OnDialBack,
     pub on_cluster: OnCluster,
+    /// In the state of this node's own manager, which needs no leader. Used only at the start, for the saved tasks.
+    pub find_secret: FindSecret,
 }
 
 /// A cheap handle to the running agent. Dropping all handles does not stop it: [`Agent::stop`] does.
@@ -128,7 +133,12 @@ impl Agent {
             changes: TaskTracker::new(),
             changed: Notify::new(),
         });
-        let worker = Worker::start(shared.clone(), SavedTasks::new(&config.state_dir), stop.clone());
+        let worker = Worker::start(
+            shared.clone(),
+            SavedTasks::new(&config.state_dir),
+            config.find_secret,
+            stop.clone(),
+        );
         let renew = Arc::new(Notify::new());
         let takes_over = watch::Sender::new(false);
         let (leaving, restarting) = (CancellationToken::new(), CancellationToken::new());

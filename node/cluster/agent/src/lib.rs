@@ -37,7 +37,7 @@ mod session;
 mod standby;
 mod worker;
 
-pub use agent::{Agent, Config, OnCluster, OnDialBack, TakeOverError};
+pub use agent::{Agent, Config, FindSecret, OnCluster, OnDialBack, TakeOverError};
 pub use attachments::{Attachments, CallError};
 pub use executor::{
     Executor, Exit, LogLine, LogOptions, LogStream, SecretsAndConfigs, ServiceFilter, Started, TaskError,

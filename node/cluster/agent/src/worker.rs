@@ -1,5 +1,6 @@
 //! The tasks of this node: who is assigned, a runner for each.
 
+use crate::agent::FindSecret;
 use crate::executor::SecretsAndConfigs;
 use crate::fetch_ahead;
 use crate::runner::{Runner, Shared, Wanted};
@@ -60,9 +61,18 @@ pub(crate) struct Worker {
 
 impl Worker {
     /// Takes up the saved tasks: those that run are watched, and no new one is started before orders come.
-    pub fn start(shared: Arc<Shared>, saved: SavedTasks, stop: CancellationToken) -> Arc<Self> {
-        let configs = saved.load_configs().into_iter();
+    pub fn start(
+        shared: Arc<Shared>,
+        saved: SavedTasks,
+        find_secret: FindSecret,
+        stop: CancellationToken,
+    ) -> Arc<Self> {
+        let (tasks, configs) = (saved.load(), saved.load_configs().into_iter());
+        let secret_ids = tasks.iter().flat_map(|(task, _)| task.spec.secret_ids());
         let tables = Tables {
+            secrets: secret_ids
+                .filter_map(|id| Some((id.to_owned(), find_secret(id)?)))
+                .collect(),
             configs: configs.map(|config| (config.id.to_string(), config)).collect(),
             ..Tables::default()
         };
@@ -75,7 +85,7 @@ impl Worker {
             plugins_unused: Notify::new(),
             stop,
         });
-        for (task, status) in worker.saved.load() {
+        for (task, status) in tasks {
             worker.enter(task, Some(status));
         }
         let saver = worker.clone();

@@ -12,7 +12,7 @@ use shoal_node_drivers_certs::{Credentials, Files};
 use shoal_node_manager::Manager;
 use shoal_node_manager::Peers;
 use shoal_node_manager::serve::{ServerState, Sighting};
-use shoal_raft_objects::Role;
+use shoal_raft_objects::{Role, Secret, SecretId};
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, watch};
@@ -216,6 +216,7 @@ impl Membership {
     }
 
     pub fn start_agent(&self, parts: &Inner, managers: Vec<ManagerPeer>) -> Result<(), SwarmError> {
+        let state = self.manager().map(|manager| manager.ledger.state());
         let config = shoal_node_agent::Config {
             executor: parts.executor.clone(),
             standby: parts.standby.clone(),
@@ -229,6 +230,9 @@ impl Membership {
             data_path_addr: self.data_path_addr.subscribe(),
             dial_back: super::engines::dial_back(parts, self.stop.clone()),
             on_cluster: parts.users.on_cluster(),
+            find_secret: Box::new(move |id: &str| {
+                Some(Secret::clone(state.as_ref()?.secret(&SecretId::from(id))?))
+            }),
         };
         let agent = Agent::start(config).map_err(SwarmError::Agent)?;
         // Called once for each membership.

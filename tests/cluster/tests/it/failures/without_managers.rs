@@ -281,3 +281,30 @@ fn autolock_keeps_the_tunnels_key_off_a_managers_disk() {
     ok(&c.hosts[0], "swarm update --autolock");
     eventually("the key is deleted", LIMIT, || (!file.exists()).then_some(()));
 }
+
+#[test]
+#[ignore = "waits for several timeouts"]
+fn a_manager_has_its_replicas_secrets_after_a_boot_without_a_quorum() {
+    let mut c = Cluster::form(2, 0);
+    deploy(&c);
+    sleeper(&c, "api", "--secret key");
+    sleeper(&c, "db", "--mount src=data,dst=/data --secret key");
+    c.hosts[0].crash();
+    c.hosts[1].crash();
+    c.hosts[1].start();
+    let host = &c.hosts[1];
+    let read = |service| {
+        eventually("the replica runs", LIMIT, || {
+            exec(host, service, "cat /run/secrets/key")
+        })
+    };
+    assert_eq!(read("api"), "value");
+    await_warning(host, "shoal swarm start-replicas db");
+    assert!(running(host, "db").is_empty());
+    run_ok(
+        host.command(binary("shoal"))
+            .args(["-H", &host.url()])
+            .args(words("swarm start-replicas -f db")),
+    );
+    assert_eq!(read("db"), "value");
+}
