@@ -62,7 +62,7 @@ pub(crate) fn repair_text(repair: LogRepair) -> &'static str {
 }
 
 impl Manager {
-    /// For `docker info`: the holds that concern the whole cluster, and reverted logs. Needs no quorum.
+    /// For `docker info`: the holds that concern the whole cluster, a closed port and reverted logs. Needs no quorum.
     pub fn warnings(&self) -> Vec<String> {
         let (state, now) = (self.ledger.state(), self.ledger.now());
         let mut warnings = Vec::new();
@@ -81,6 +81,12 @@ impl Manager {
                     reason.text(),
                 ));
             }
+        }
+        if self.ledger.leads() && self.calls.lock().is_unreachable() {
+            warnings.push(format!(
+                "managers that respond to this leader cannot connect to it, so healthy nodes may be marked down; fix: open {} (TCP) in the firewalls between them",
+                self.ledger.consensus().me().addr
+            ));
         }
         for member in self.ledger.consensus().members() {
             if let Some(repair) = member.log_repair.filter(|repair| *repair != LogRepair::Done) {

@@ -33,6 +33,7 @@ pub struct Manager {
     pub autolock: Autolock,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) heartbeats: Heartbeats,
+    pub(crate) calls: parking_lot::Mutex<shoal_node_core_cluster::leader_calls::LeaderCalls>,
     pub(crate) reports: Reports,
     pub(crate) broker: Broker,
     pub(crate) examiner: Examiner,

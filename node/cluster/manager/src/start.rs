@@ -38,6 +38,7 @@ impl Manager {
             autolock,
             sessions,
             heartbeats: Heartbeats::default(),
+            calls: Default::default(),
             reports: Default::default(),
             stop: Default::default(),
             http,

@@ -26,6 +26,7 @@ pub mod host_probes;
 pub mod http;
 pub mod images;
 pub mod keys;
+pub mod leader_calls;
 pub mod lease;
 pub mod liveness;
 pub mod manager_count;

@@ -1,6 +1,7 @@
 //! What only the leader does: asks `core/cluster` what is to be decided, and writes it.
 
 mod addresses;
+mod calls;
 mod decide;
 mod decision_log;
 mod one_offs;
@@ -40,6 +41,7 @@ pub(crate) async fn run(manager: Arc<Manager>, certificates: Option<Arc<dyn Lead
                 decide::run(&manager, &probes, over.clone()),
                 over.run_until_cancelled(probes.run(&manager)),
                 over.run_until_cancelled(certificates),
+                over.run_until_cancelled(calls::run(&manager)),
                 addresses::run(&manager, over.clone()),
                 crate::images::background::run(&manager.images, over.clone()),
                 over.run_until_cancelled(crate::images::spares::run(&manager.images)),

@@ -170,6 +170,7 @@ impl Membership for Service {
         let caller = self.0.manager_caller(request.extensions())?;
         let manager = self.0.manager()?;
         let request = request.into_inner();
+        manager.calls.lock().record(&caller.node);
         self.may_speak(&manager, &caller.node, RaftId(request.raft_id))
             .await?;
         let known = manager.ledger.state();

@@ -2,6 +2,7 @@
 
 mod announced_restart;
 mod at_most_once;
+mod closed_port;
 mod conditions;
 mod data_path;
 mod full_disk;
