@@ -7,7 +7,7 @@ use shoal_api_backend::{Class, CreateContainer};
 use shoal_node_agent::{SecretsAndConfigs, TaskError};
 use shoal_node_core_host::restrictions::{self, TaskNeeds};
 use shoal_node_core_host::task::{self, TaskFile, run_options};
-use shoal_raft_objects::Task;
+use shoal_raft_objects::{Task, TaskState};
 
 pub(crate) async fn fetch(
     runner: &TaskRunner,
@@ -70,7 +70,12 @@ pub(crate) async fn prepare(
     }
     // Its predecessor stops once it is prepared.
     let checked = runner.engine.preflight(&task.name(), file_paths(task)).await;
-    checked.map_err(fatal)
+    checked.map_err(fatal)?;
+    // A task that starts at once has nothing to protect.
+    if task.desired == TaskState::Ready {
+        runner.engine.check_host(&task.name()).await.map_err(fatal)?;
+    }
+    Ok(())
 }
 
 /// Where the task's secrets and configs may be mounted.

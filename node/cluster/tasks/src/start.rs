@@ -41,7 +41,15 @@ pub(crate) async fn start(
         Err(e) if e.class == Class::NotModified => {}
         // It was started before the daemon was, and has ended since: how, the wait for its end tells.
         Err(e) if e.class == Class::Conflict && has_run(runner, task).await => {}
-        Err(e) => return Err(node_fault::classify_start(runner, task, fatal(e)).await),
+        Err(e) => {
+            let error = match e.class {
+                // It may have run.
+                Class::Conflict | Class::NotFound => fatal(e),
+                // Docker's words. They tell the managers that the program has changed no data.
+                _ => fatal(format!("starting container failed: {e}")),
+            };
+            return Err(node_fault::classify_start(runner, task, error).await);
+        }
     }
     drop((supplied, lease));
     started(runner, task).await

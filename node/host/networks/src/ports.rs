@@ -1,13 +1,50 @@
 //! The host ports that a container requests.
 
 use crate::request::EndpointRequest;
+use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_host::ports;
-use shoal_node_drivers_network::Ports;
+use shoal_node_core_network::netplan::{Mode, Protocol};
+use shoal_node_drivers_network::{HostPort, Ports};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 pub(crate) type Wanted = (u16, String, String, u16, u16);
+
+impl NetworkTable {
+    /// Fails if a fixed IPv4 host port of a container on `networks` is taken, unless it is one of `except`. Reserves nothing.
+    pub fn check_ports(
+        &self,
+        c: EndpointRequest<'_>,
+        networks: &[&str],
+        except: &[(String, u16)],
+    ) -> Result<()> {
+        // Which bridge will publish the ports is not known yet.
+        let bridges = networks.iter().copied().chain(["docker_gwbridge"]);
+        for network in bridges.filter_map(|name| self.find(name).ok()) {
+            let options = network.bridge_options();
+            if options.mode(false) == Mode::Routed
+                || options.host_binding.is_some_and(|ip| !ip.is_unspecified())
+            {
+                return Ok(());
+            }
+        }
+        for (_, name, host_ip, first, last) in wanted_ports(c)? {
+            let is_judged = first != 0 && first == last && !except.contains(&(name.clone(), first));
+            if let Some(protocol) = Protocol::parse(&name).filter(|_| is_judged) {
+                let ips = host_addresses(&host_ip, None, true, false);
+                let wanted = HostPort {
+                    ips,
+                    first,
+                    last,
+                    protocol,
+                };
+                self.inner.ports.reserve(&wanted).map_err(Error::internal)?;
+            }
+        }
+        Ok(())
+    }
+}
 
 /// (container port, protocol, host address, first and last host port)
 pub(crate) fn wanted_ports(c: EndpointRequest<'_>) -> Result<Vec<Wanted>> {

@@ -88,7 +88,7 @@ fn impossible_updates_fail_beside_the_running_replica() {
     let options = "--mount src=data,dst=/data --label shoal.volumes.affinity=strict --stop-signal KILL \
                    --constraint node.role==manager --publish mode=host,published=8080,target=80";
     c.sleepers(0, "db", 1, &options.split_whitespace().collect::<Vec<_>>());
-    let old = typed(host, "ps -q");
+    let old = std::cell::RefCell::new(typed(host, "ps -q"));
     let shoal = |words: &str| host.shoal_command(&words.split_whitespace().collect::<Vec<_>>());
     let fails = |change: &str, reason: &str| {
         let output = shoal(&format!("service update {change} db"))
@@ -100,7 +100,7 @@ fn impossible_updates_fail_beside_the_running_replica() {
             "{change}: {error}"
         );
         run_ok(&mut shoal("service rollback db"));
-        assert_eq!(typed(host, "ps -q"), old, "{change}");
+        assert_eq!(typed(host, "ps -q"), *old.borrow(), "{change}");
     };
     let stuck = |change: &str, reason: &str| {
         fails(
@@ -122,11 +122,40 @@ fn impossible_updates_fail_beside_the_running_replica() {
     );
     fails("--user typo", "unable to find user typo");
     fails("--entrypoint typo", "executable file not found");
+    fails("--sysctl-add net.core.somaxcon=1024", "kernel does not have it");
+    fails(
+        "--mount-add type=bind,src=/etc,dst=/bin/sleep,ro",
+        "the image has a file there",
+    );
+    fails(
+        "--mount-add src=nfs,dst=/nfs,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/missing",
+        "no such file or directory",
+    );
+    let listener = host.within(|| std::net::TcpListener::bind("0.0.0.0:9000").expect("a free port"));
+    fails(
+        "--publish-add mode=host,published=9000,target=90",
+        "address already in use",
+    );
+    drop(listener);
+
+    // Only a start finds this out, so the replica returns in a new container.
+    let mut update = shoal("service update --sysctl-add net.ipv4.ip_default_ttl=typo db");
+    assert!(!update.output().expect("shoal runs").status.success());
+    explained(host, "db: 1 running, 0 waiting");
+    let text = explained(host, "starting container failed");
+    assert!(text.contains("shoal service rollback db"), "{text}");
+    assert_eq!(
+        typed(host, "service inspect -f {{.UpdateStatus.State}} db"),
+        "paused"
+    );
+    run_ok(&mut shoal("service rollback db"));
+    old.replace(typed(host, "ps -q"));
+
     typed(host, "node update --availability pause host1");
     stuck("--env-add A=1", "node is paused");
     typed(host, "node update --availability active host1");
 
-    typed(host, &format!("exec {old} touch /data/kept"));
+    typed(host, &format!("exec {} touch /data/kept", old.borrow()));
     typed(host, &format!("service update -d {to_worker} db"));
     explained(host, "db: 1 running, 1 waiting");
     run_ok(&mut shoal("service move db.1 host2"));
@@ -136,6 +165,21 @@ fn impossible_updates_fail_beside_the_running_replica() {
         typed(worker, &format!("exec {} ls /data", typed(worker, "ps -q"))),
         "kept"
     );
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_successor_takes_the_ports_of_its_own_service() {
+    let c = Cluster::form(1, 0);
+    c.sleepers(0, "db", 1, &["--publish", "8080:80", "--update-monitor", "1s"]);
+    for change in [
+        "--publish-rm 80 --publish-add mode=host,published=8080,target=80",
+        "--force",
+    ] {
+        let words = format!("service update {change} db");
+        run_ok(&mut c.hosts[0].shoal_command(&words.split(' ').collect::<Vec<_>>()));
+    }
+    assert!(typed(&c.hosts[0], "ps").contains(":8080->80/tcp"));
 }
 
 #[test]

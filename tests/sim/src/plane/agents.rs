@@ -3,7 +3,8 @@
 //! What a task does is said by its image: `web` runs until it is stopped, `broken` cannot be prepared, `crash` fails
 //! as soon as it runs, `crash:SECONDS` fails after so long, `once` (and `once:SECONDS`) ends well after so long,
 //! `flaky` fails by chance, `slow` takes ten seconds to prepare, `unhealthy` starts and never runs, `lingering` takes
-//! three seconds to stop. Each node takes ten seconds to download `large`, and none can download `missing`.
+//! three seconds to stop, `unstartable` is prepared but cannot be started.
+//! Each node takes ten seconds to download `large`, and none can download `missing`.
 
 use crate::plane::dice::Dice;
 use crate::plane::disk::{Disk, mounts};
@@ -311,6 +312,7 @@ fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
         TaskState::Preparing if matches!(kind, "broken" | "missing") => (TaskState::Rejected, Duration::ZERO),
         TaskState::Preparing => (TaskState::Ready, Duration::ZERO),
         TaskState::Ready if held.task.desired < TaskState::Running => return None,
+        TaskState::Ready if kind == "unstartable" => (TaskState::Failed, Duration::ZERO),
         TaskState::Ready => (TaskState::Starting, soon(dice)),
         TaskState::Starting if kind == "unhealthy" => return None,
         TaskState::Starting => {
@@ -341,6 +343,9 @@ fn status(held: &Held, now: Time) -> TaskStatus {
         TaskState::Running => ("started", ""),
         TaskState::Complete => ("finished", ""),
         TaskState::Shutdown => ("shutdown", ""),
+        TaskState::Failed if image_of(&held.task.spec) == "unstartable" => {
+            ("starting", "starting container failed: invalid argument")
+        }
         TaskState::Failed => ("started", "task: non-zero exit (1)"),
         TaskState::Rejected => ("preparing", "No such image"),
         _ => ("", ""),

@@ -71,6 +71,13 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
         if evicted.is_some() || has_stand_in(scene, service, slot, old) {
             continue;
         }
+        if let Some(earlier) = version::after_failed_start(scene.draft.state(), service, old) {
+            // The delay and the attempts belong to the version that failed.
+            let mut new = task::new(&earlier, old.slot, global_node(old), scene.wall(), scene.ids);
+            order::hold_back(scene.draft.state(), &mut new);
+            scene.draft.create_task(new);
+            continue;
+        }
         // A task that only changes its node needs no attempt. A job that may have begun is repeated only by its policy.
         let moves =
             !is_over(old) && (old.job_iteration.is_none() || leaves == Some(StopReason::NodeCondition));

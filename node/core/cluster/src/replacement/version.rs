@@ -7,6 +7,7 @@ use super::pair::{is_serving, predecessor};
 use crate::constraint;
 use crate::orchestrator::depends::{has_hold_status, is_any_unfinished};
 use crate::orchestrator::{global, is_dirty, replica_tasks, update};
+use crate::status::text::never_ran;
 use crate::task::{by_age, is_on_lost_node, is_wanted, version_of, was_stopped};
 use shoal_raft_objects::service::{ModeKind, UpdateState};
 use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState};
@@ -33,7 +34,21 @@ pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Ser
         .then(|| version_of(service, last))
 }
 
-/// The same for the replica that `any` belongs to.
+/// The version that a replica ran until an update stopped it for `failed`, whose program never ran and so changed no data.
+pub(crate) fn after_failed_start(state: &State, service: &Service, failed: &Task) -> Option<Service> {
+    let is_paused = service.update_status.as_ref()?.state == UpdateState::Paused;
+    if !(is_paused && failed.by_update && failed.restarts == 0 && never_ran(failed)) {
+        return None;
+    }
+    let history =
+        replica_tasks(state, failed).filter(|task| task.id != failed.id && task.desired < TaskState::Remove);
+    let old = history.max_by_key(|task| task.meta.entered)?;
+    let node = state.node(&old.node_id).map(|node| &**node);
+    let was_replaced = old.stop_reason == Some(StopReason::Updated) && old.status.container.is_some();
+    (was_replaced && is_dirty(service, old, node)).then(|| version_of(service, old))
+}
+
+/// The same as [`after`] for the replica that `any` belongs to.
 pub(crate) fn of_replica(state: &State, service: &Service, any: &Task) -> Option<Service> {
     after(state, service, last_task(state, any)?)
 }
@@ -52,13 +67,18 @@ pub(crate) fn after_failed_move(service: &Service, tasks: &[Arc<Task>]) -> Optio
     Some(version_of(service, tasks.iter().max_by(|a, b| by_age(a, b))?))
 }
 
-/// The version that a service runs while it waits for its dependencies; `None` if it has never run.
-pub(crate) fn while_held(state: &State, service: &Service) -> Option<Service> {
+/// The task that best shows which version the service runs.
+fn model<'a>(state: &'a State, service: &'a Service) -> Option<&'a Arc<Task>> {
     let rank = |task: &Task| (is_wanted(task), task.status.state == TaskState::Running);
     let tasks = state
         .tasks_of_service(&service.id)
         .filter(|task| task.desired < TaskState::Remove);
-    let model = tasks.max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))?;
+    tasks.max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))
+}
+
+/// The version that a service runs while it waits for its dependencies; `None` if it has never run.
+pub(crate) fn while_held(state: &State, service: &Service) -> Option<Service> {
+    let model = model(state, service)?;
     // After a stop, the old version returns only if the new one cannot start, or was already waiting for another update.
     let was_waiting = || model.meta.touched > service.meta.version && is_any_unfinished(state, service);
     (!was_stopped(model) || (has_hold_status(service) && (update::is_paused(service) || was_waiting())))
@@ -83,7 +103,9 @@ pub(crate) fn while_unplaceable(state: &State, service: &Service) -> Option<Serv
         })
     };
     let is_excluded = state.tasks_of_service(&service.id).any(is_excluded_by_update);
-    while_held(state, service).filter(|_| is_excluded)
+    model(state, service)
+        .filter(|_| is_excluded)
+        .map(|model| version_of(service, model))
 }
 
 /// Whether an update must leave time to `task`, with which its replica returns to the earlier version.

@@ -3,10 +3,12 @@
 //! Nodes report a failure only as text, and stored tasks and released daemons have nothing else. The texts cannot change.
 
 use shoal_node_core_host::task::{routed_port, shared_network, start};
-use shoal_raft_objects::{Node, Task};
+use shoal_raft_objects::{Node, Task, TaskState};
 
 /// Docker's beginning of the error of a task without a node.
 pub(crate) const NO_NODE: &str = "no suitable node";
+/// Docker's beginning of the error of a task whose container did not start. `node/cluster/tasks` writes it.
+const START_FAILED: &str = "starting container failed: ";
 /// The causes of a stopped update that no task's error shows.
 pub(crate) const DEADLINE: &str = "the progress deadline";
 pub(crate) const CONSTRAINTS: &str = "constraints that no available node meets";
@@ -36,6 +38,15 @@ pub fn cause(error: &str) -> Cause {
         _ if error.starts_with(routed_port::WAITING) => Cause::PortAwaited,
         _ if error.starts_with(routed_port::UNREACHABLE) => Cause::PortUnreachable,
         _ => Cause::Other,
+    }
+}
+
+/// Whether the task has certainly ended before its program ran.
+pub(crate) fn never_ran(task: &Task) -> bool {
+    match task.status.state {
+        TaskState::Rejected => true,
+        TaskState::Failed => task.status.err.starts_with(START_FAILED),
+        _ => false,
     }
 }
 

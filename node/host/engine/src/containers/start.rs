@@ -16,6 +16,12 @@ impl Containers {
         blocking(move || actors.starter.preparer.preflight(&record, &supplied)).await
     }
 
+    /// Fails if this host cannot supply a port, a mount, a device or a sysctl of a task's container.
+    pub async fn check_host(&self, reference: &str) -> Result<()> {
+        let record = self.registry.get(reference)?.view().record.clone();
+        self.actors.starter.preparer.clone().check_host(record).await
+    }
+
     pub async fn start(&self, reference: &str) -> Result<()> {
         let handle = self.registry.get(reference)?;
         let view = handle.view();

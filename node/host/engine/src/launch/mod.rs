@@ -12,6 +12,7 @@ mod devices;
 pub(crate) mod environment;
 mod exec;
 mod files;
+mod host_check;
 mod identity;
 pub(crate) mod image_mount;
 mod links;

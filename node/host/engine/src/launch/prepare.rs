@@ -226,7 +226,7 @@ impl Preparer {
     }
 }
 
-fn devices(record: &Record) -> Result<Vec<Device>> {
+pub(super) fn devices(record: &Record) -> Result<Vec<Device>> {
     let mut out = match record.host.privileged {
         true => devices::all()?,
         false => Vec::new(),

@@ -10,7 +10,7 @@ use shoal_node_drivers_runtime::selinux as kernel;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-const SERVICE_ID: &str = "com.docker.swarm.service.id";
+pub(crate) const SERVICE_ID: &str = "com.docker.swarm.service.id";
 
 impl Selinux {
     /// Labels a new container, and returns a warning for its client. `modes` has `z` or `Z` by destination, for a task's binds.

@@ -3,6 +3,7 @@
 mod assign;
 mod relabel;
 
+pub(crate) use assign::SERVICE_ID;
 pub use relabel::{label_own, reset};
 
 use crate::config::Config;

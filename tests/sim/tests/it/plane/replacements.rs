@@ -74,6 +74,59 @@ fn a_crash_during_an_impossible_update_restarts_the_working_version() {
     }
 }
 
+fn images(world: &World) -> Vec<String> {
+    let tasks = containers(world);
+    let tasks = tasks.iter().filter_map(|id| world.state.task(id));
+    tasks.map(|task| image_of(&task.spec).to_owned()).collect()
+}
+
+fn remedy(world: &World) -> String {
+    let explained = shoal_node_core_cluster::explain(&world.state, &world.service("web").unwrap());
+    explained.rollout.unwrap().remedy
+}
+
+#[test]
+fn a_replica_returns_to_its_version_if_the_new_one_cannot_start() {
+    let more = ["replicas=3", "mode=global", "replicas=1 restart=none"];
+    for (seed, options) in (0..).zip(SERVICES.into_iter().chain(more)) {
+        let mut world = deploy(unreliable(seed, 1), options);
+        let old = images(&world);
+        // A resumed update fails in the same way.
+        for change in ["image=unstartable", "env=A=1"] {
+            play(&mut world, &format!("update web {change}; run 20s"));
+            let message = message(&world);
+            assert_eq!(images(&world), old, "{options}; {change}: {message}");
+            assert!(
+                message.starts_with("update paused") && message.ends_with("invalid argument"),
+                "{options}; {change}: {message}"
+            );
+            assert_eq!(remedy(&world), "shoal service rollback web");
+        }
+        play(&mut world, "update web image=two; run 30s");
+        assert_eq!(images(&world), vec!["two"; old.len()], "{options}");
+    }
+}
+
+#[test]
+fn a_replica_never_returns_past_a_version_that_has_run() {
+    let mut world = deploy(World::new(1, 1), "replicas=1 volume=data");
+    let old = images(&world);
+    for image in ["crash", "unstartable"] {
+        play(&mut world, &format!("update web image={image}"));
+        for _ in 0..20 {
+            play(&mut world, "run 1s");
+            assert_ne!(images(&world), old, "{image}");
+        }
+    }
+}
+
+#[test]
+fn a_global_service_without_a_node_is_offered_the_rollback() {
+    let mut world = deploy(World::new(1, 2), "mode=global");
+    play(&mut world, "update web constraint=node.id==typo; run 5s");
+    assert_eq!(remedy(&world), "shoal service rollback web");
+}
+
 fn stop_and_start(world: &mut World) {
     for command in [Stop, Start] {
         world.command("web", command).unwrap();

@@ -139,7 +139,8 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
 pub(crate) fn stop_without_node(scene: &mut Scene<'_, '_>, service: &Service) {
     let service = &*current(scene, service);
     if !is_paused(service) {
-        status::begin(scene, service, 0);
+        // A status without slots would count as a wait for dependencies.
+        status::begin(scene, service, 1);
         let service = &*current(scene, service);
         stop(scene, service, &UpdatePolicy::of(service), Cause::NoNode);
     }

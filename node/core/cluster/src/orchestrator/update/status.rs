@@ -87,7 +87,12 @@ pub(super) fn complete(scene: &mut Scene<'_, '_>, service: &Service) {
 /// Rolls the update back if `action` asks for that and it is possible; pauses it otherwise.
 pub(super) fn stop(state: &State, service: &mut Service, action: FailureAction, cause: Cause, wall: Time) {
     let due_to = match cause {
-        Cause::TaskEnded(task) => format!("due to failure or early termination of task {task}"),
+        Cause::TaskEnded(id) => {
+            // Its replica runs the earlier version, so no replica's status shows the error.
+            let unstarted = state.task(&id).filter(|task| text::never_ran(task));
+            let error = unstarted.map_or_else(String::new, |task| format!(": {}", task.status.err));
+            format!("due to failure or early termination of task {id}{error}")
+        }
         Cause::Deadline(why) => format!("due to {DEADLINE}: {why}"),
         Cause::Fetch(why) => format!("due to {FETCH} on {why}"),
         Cause::NoNode => format!("due to {CONSTRAINTS}; the running tasks are kept"),
