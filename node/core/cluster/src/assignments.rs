@@ -6,7 +6,7 @@
 
 use crate::concern::{Topic, Touched};
 use crate::keys::{Key, may_receive};
-use crate::network_entries::Visible;
+use crate::network_entries::{ChosenPorts, Visible};
 use crate::task::is_assigned;
 use crate::{allocator, network_entries};
 use shoal_raft_objects::{
@@ -26,6 +26,7 @@ pub struct Set {
     /// By [`NetworkEntry::key`].
     pub network_entries: BTreeMap<String, Arc<NetworkEntry>>,
     visible: Visible,
+    chosen_ports: ChosenPorts,
 }
 
 /// In the order in which they are to be carried out: what a task needs comes before it and goes after it.
@@ -63,7 +64,7 @@ pub fn renew(view: &State, node: &NodeId, set: &mut Set, touched: &Touched, seen
         return changes;
     }
     let mut known = std::mem::take(&mut set.network_entries);
-    let (new, gone) = network_entries::renew(view, &set.visible, &mut known, touched);
+    let (new, gone) = network_entries::renew(view, &set.visible, &mut known, &mut set.chosen_ports, touched);
     let mut changes: Vec<Change> = new.into_iter().map(Change::NetworkEntry).collect();
     if own {
         let now = tasks_of_node(view, node);
@@ -80,9 +81,11 @@ pub fn renew(view: &State, node: &NodeId, set: &mut Set, touched: &Touched, seen
 /// containers (and logs) that long; a task that was given up is not listed, so a node that returns stops it.
 pub fn of_node(view: &State, node: &NodeId) -> Set {
     let visible = Visible::of(view, node);
+    let (network_entries, chosen_ports) = network_entries::of_node(view, &visible);
     Set {
-        network_entries: network_entries::of_node(view, &visible),
+        network_entries,
         visible,
+        chosen_ports,
         ..tasks_of_node(view, node)
     }
 }

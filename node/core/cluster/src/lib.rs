@@ -51,6 +51,7 @@ pub mod standby;
 pub mod status;
 mod step;
 pub mod take_over;
+mod target_ports;
 mod task;
 pub mod validate;
 pub mod volumes;

@@ -7,11 +7,12 @@
 use crate::allocator::fixed;
 use crate::concern::{Topic, Touched};
 use crate::task::{is_desired, is_lost, occupies};
-use crate::{mesh, port_options};
+use crate::{mesh, port_options, target_ports};
 use shoal_node_core_host::task::addresses::has_fixed;
 use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry, ServiceEntry};
 use shoal_raft_objects::{
-    Attachment, ConditionKind, FeatureLevel, NetworkEntry, NetworkId, Node, NodeId, Service, Task, TaskState,
+    Attachment, ConditionKind, FeatureLevel, NetworkEntry, NetworkId, Node, NodeId, PortConfig, Service,
+    ServiceId, Task, TaskState,
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,15 @@ const DATA_PATH_PORT: u16 = 4789;
 /// By [`NetworkEntry::key`].
 pub type NetworkEntries = BTreeMap<String, Arc<NetworkEntry>>;
 
-pub fn of_node(view: &State, visible: &Visible) -> NetworkEntries {
+/// The result of [`target_ports::choose`], for the few services that have one.
+pub type ChosenPorts = BTreeMap<ServiceId, Vec<PortConfig>>;
+
+pub fn of_node(view: &State, visible: &Visible) -> (NetworkEntries, ChosenPorts) {
+    let services = visible
+        .networks
+        .iter()
+        .flat_map(|id| view.services_of_network(id));
+    let chosen = visible.choose_ports(view, services.map(|service| &service.id).collect());
     let mut network_entries = BTreeMap::new();
     let mut add = |entry: NetworkEntry| {
         network_entries.insert(entry.key(), Arc::new(entry));
@@ -35,13 +44,13 @@ pub fn of_node(view: &State, visible: &Visible) -> NetworkEntries {
             add(NetworkEntry::Network(shoal_raft_objects::Network::clone(network)));
         }
         for task in view.tasks_of_network(id).filter(|task| tasks.insert(&task.id)) {
-            if let Some(entry) = visible.task(view, task) {
+            if let Some(entry) = visible.task(view, task, &chosen) {
                 peers.insert(&task.node_id);
                 add(entry);
             }
         }
         for service in view.services_of_network(id) {
-            visible.service(service).map(&mut add);
+            visible.service(service, &chosen).map(&mut add);
         }
     }
     let others = view
@@ -53,7 +62,30 @@ pub fn of_node(view: &State, visible: &Visible) -> NetworkEntries {
         .into_iter()
         .filter_map(|id| visible.peer(view, id))
         .for_each(add);
-    network_entries
+    (network_entries, chosen)
+}
+
+/// Updates `chosen`, and returns the services for which it has changed.
+fn renew_ports(
+    view: &State,
+    visible: &Visible,
+    chosen: &mut ChosenPorts,
+    touched: &Touched,
+) -> BTreeSet<ServiceId> {
+    let conflicts = |task: &&Arc<Task>| {
+        let service = view.service(&task.service_id);
+        service.is_some_and(|service| target_ports::conflicts(task, &service.endpoint.ports))
+    };
+    let tasks = touched.tasks.iter().filter_map(|id| view.task(id));
+    let of_tasks = tasks.filter(conflicts).map(|task| &task.service_id);
+    let before = std::mem::take(chosen);
+    let services = before.keys().chain(&touched.services).chain(of_tasks);
+    *chosen = visible.choose_ports(view, services.collect());
+    let either = before.keys().chain(chosen.keys());
+    either
+        .filter(|id| before.get(*id) != chosen.get(*id))
+        .cloned()
+        .collect()
 }
 
 /// Brings what a node was told to the present when only the `touched` objects may have changed. Answers what is new or
@@ -62,6 +94,7 @@ pub fn renew(
     view: &State,
     visible: &Visible,
     network_entries: &mut NetworkEntries,
+    chosen: &mut ChosenPorts,
     touched: &Touched,
 ) -> (Vec<Arc<NetworkEntry>>, Vec<String>) {
     let mut now: BTreeMap<String, Option<NetworkEntry>> = BTreeMap::new();
@@ -79,9 +112,19 @@ pub fn renew(
     let sharing = sharing
         .flat_map(|task| view.tasks_of_service(&task.service_id))
         .map(|task| &task.id);
-    for id in touched.tasks.iter().chain(of_nodes).chain(sharing) {
+    // A port's target and its tasks change together.
+    let switched = renew_ports(view, visible, chosen, touched);
+    let of_switched = switched.iter().flat_map(|id| view.tasks_of_service(id));
+    let of_switched = of_switched.map(|task| &task.id);
+    for id in touched
+        .tasks
+        .iter()
+        .chain(of_nodes)
+        .chain(sharing)
+        .chain(of_switched)
+    {
         let key = format!("e/{id}");
-        let entry = view.task(id).and_then(|task| visible.task(view, task));
+        let entry = view.task(id).and_then(|task| visible.task(view, task, chosen));
         for either in [network_entries.get(&key).map(Arc::as_ref), entry.as_ref()] {
             if let Some(NetworkEntry::Endpoint(endpoint)) = either {
                 nodes.insert(endpoint.node.clone());
@@ -89,8 +132,10 @@ pub fn renew(
         }
         now.insert(key, entry);
     }
-    for id in &touched.services {
-        let entry = view.service(id).and_then(|service| visible.service(service));
+    for id in touched.services.union(&switched) {
+        let entry = view
+            .service(id)
+            .and_then(|service| visible.service(service, chosen));
         now.insert(format!("s/{id}"), entry);
     }
     now.extend(nodes.iter().map(|id| (format!("p/{id}"), visible.peer(view, id))));
@@ -153,11 +198,25 @@ impl Visible {
         occupies(task) && task.networks.iter().any(|on| self.networks.contains(&on.network))
     }
 
-    fn task(&self, view: &State, task: &Task) -> Option<NetworkEntry> {
+    fn choose_ports(&self, view: &State, services: BTreeSet<&ServiceId>) -> ChosenPorts {
+        services
+            .into_iter()
+            .filter_map(|id| view.service(id))
+            .filter(|service| service.networks().any(|id| self.networks.contains(&id)))
+            .filter_map(|service| Some((service.id.clone(), target_ports::choose(view, service)?)))
+            .collect()
+    }
+
+    fn task(&self, view: &State, task: &Task, chosen: &ChosenPorts) -> Option<NetworkEntry> {
         let node = || view.node(&task.node_id).map(|node| &**node);
         let is_on = |id: &NetworkId| self.networks.contains(id) && !fixed::yields(view, task, id);
-        self.shows(task)
-            .then(|| NetworkEntry::Endpoint(endpoint(task, node(), is_on)))
+        let mut entry = self.shows(task).then(|| endpoint(task, node(), is_on))?;
+        // As a fallback it keeps its open connections and its own names.
+        let ports = chosen.get(&task.service_id);
+        if entry.live && ports.is_some_and(|ports| target_ports::conflicts(task, ports)) {
+            (entry.live, entry.fallback) = (false, true);
+        }
+        Some(NetworkEntry::Endpoint(entry))
     }
 
     fn peer(&self, view: &State, id: &NodeId) -> Option<NetworkEntry> {
@@ -179,8 +238,8 @@ impl Visible {
         })
     }
 
-    fn service(&self, service: &Service) -> Option<NetworkEntry> {
-        service_entry(service, &self.networks)
+    fn service(&self, service: &Service, chosen: &ChosenPorts) -> Option<NetworkEntry> {
+        service_entry(service, &self.networks, chosen)
     }
 }
 
@@ -238,7 +297,11 @@ fn on(networks: &BTreeSet<NetworkId>, attachments: &[Attachment]) -> Vec<Attachm
         .collect()
 }
 
-fn service_entry(service: &Service, networks: &BTreeSet<NetworkId>) -> Option<NetworkEntry> {
+fn service_entry(
+    service: &Service,
+    networks: &BTreeSet<NetworkId>,
+    chosen: &ChosenPorts,
+) -> Option<NetworkEntry> {
     let endpoint = &service.endpoint;
     let virtual_ips: Vec<_> = endpoint
         .virtual_ips
@@ -259,7 +322,7 @@ fn service_entry(service: &Service, networks: &BTreeSet<NetworkId>) -> Option<Ne
         .iter()
         .map(|n| (NetworkId::from(n.target.as_str()), n.aliases.clone()))
         .filter(|(id, aliases)| on.contains(id) && !aliases.is_empty());
-    let published = || endpoint.ports.iter().filter(|p| p.publish_mode == "ingress");
+    let published = || target_ports::published(service);
     let named = |label: &str| port_options::named(&service.spec.labels, label, published());
     Some(NetworkEntry::Service(ServiceEntry {
         local_first: named(port_options::LOCAL_FIRST),
@@ -269,6 +332,9 @@ fn service_entry(service: &Service, networks: &BTreeSet<NetworkId>) -> Option<Ne
         aliases: aliases.collect(),
         networks: on,
         virtual_ips,
-        ports: published().cloned().collect(),
+        ports: chosen
+            .get(&service.id)
+            .cloned()
+            .unwrap_or_else(|| published().cloned().collect()),
     }))
 }

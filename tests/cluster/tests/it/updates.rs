@@ -3,7 +3,7 @@
 use crate::mesh::*;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use shoal_tests_cluster::Cluster;
+use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, eventually};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -138,4 +138,50 @@ fn updates_under_load_fail_no_request() {
             "every port of every node was under load: {ended:?}"
         );
     }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_change_of_the_target_port_fails_no_request() {
+    let mut cluster = Cluster::form(1, 1);
+    let client = cluster.world.host();
+    let docker = |line: &str, rest: &[&str]| {
+        let args: Vec<&str> = line.split(' ').chain(rest.iter().copied()).collect();
+        cluster.hosts[0].docker_ok(&args);
+    };
+    docker(
+        "service create -d --no-resolve-image --name web --replicas 3 -p 8081:80 -e PORT=80 \
+         --stop-grace-period 1s --update-monitor 100ms --update-order start-first",
+        &[IMAGE, "sh", "-c", &SERVER.replace("-p 80", "-p $PORT")],
+    );
+    cluster.await_running(0, "web", 3, LIMIT);
+    for host in &cluster.hosts {
+        eventually("the port responds", LIMIT, || ask(&client, &host.address, 8081));
+    }
+    let request = |when: &str| {
+        for host in &cluster.hosts {
+            assert!(ask(&client, &host.address, 8081).is_some(), "{when}");
+        }
+    };
+    let old = places(&cluster.hosts[0], "web", "ingress");
+
+    docker(
+        "service update -d --publish-rm 80 --publish-add 8081:3000 --env-add PORT=3000",
+        &["--constraint-add", "node.labels.missing==1", "web"],
+    );
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(2) {
+        request("while no new task can start");
+    }
+
+    docker(
+        "service update -d --constraint-rm node.labels.missing==1 web",
+        &[],
+    );
+    eventually("all tasks are replaced", 2 * LIMIT, || {
+        (0..5).for_each(|_| request("during the rolling update"));
+        let now = places(&cluster.hosts[0], "web", "ingress");
+        (now.len() == 3 && now.is_disjoint(&old)).then_some(())
+    });
+    request("after the update");
 }
