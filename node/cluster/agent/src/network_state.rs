@@ -41,11 +41,20 @@ enum Pending {
     Changed(Changed),
 }
 
+/// In the order in which they apply.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Mark {
+    /// It was started without the managers.
+    Early,
+    /// It must get no requests.
+    Down,
+}
+
 /// Shared by the session, which receives the entries, and the loop that applies them.
 pub(crate) struct NetworkState {
     heard: Mutex<Heard>,
-    /// The keys of this node's tasks that must get no requests, whatever the managers last said.
-    down: Mutex<BTreeSet<String>>,
+    /// What this node knows better than the managers about its tasks, by the keys of their entries.
+    marks: Mutex<BTreeSet<(String, Mark)>>,
     changed: Notify,
     applied: watch::Sender<u64>,
     /// Keeps the entries on disk, so that a restarted daemon answers names before it hears from a manager.
@@ -57,7 +66,7 @@ impl NetworkState {
     pub fn load(dir: &Path) -> Self {
         Self {
             heard: Mutex::default(),
-            down: Mutex::default(),
+            marks: Mutex::default(),
             changed: Notify::new(),
             applied: watch::Sender::new(0),
             journal: Arc::new(Mutex::new(Journal::open(dir))),
@@ -91,15 +100,24 @@ impl NetworkState {
 
     /// Takes one of this node's tasks out of its balancer and names, or puts it back.
     pub fn set_down(&self, task: &TaskId, is_down: bool) {
+        self.mark(task, Mark::Down, is_down);
+    }
+
+    /// Adds a task to them although the managers have not started it, or ends that.
+    pub fn set_early(&self, task: &TaskId, is_early: bool) {
+        self.mark(task, Mark::Early, is_early);
+    }
+
+    fn mark(&self, task: &TaskId, mark: Mark, is_set: bool) {
         let endpoint = EndpointEntry {
             task: task.clone(),
             ..EndpointEntry::default()
         };
-        let (key, mut down) = (NetworkEntry::Endpoint(endpoint).key(), self.down.lock());
-        let is_changed = if is_down {
-            down.insert(key)
+        let (item, mut marks) = ((NetworkEntry::Endpoint(endpoint).key(), mark), self.marks.lock());
+        let is_changed = if is_set {
+            marks.insert(item)
         } else {
-            down.remove(&key)
+            marks.remove(&item)
         };
         if is_changed {
             self.changed.notify_one();
@@ -139,7 +157,7 @@ impl NetworkState {
         let mut look = Instant::now() + LOOK_EVERY;
         // The last attempt failed: the host has everything once all of it was looked at.
         let mut doubtful = false;
-        let mut down = BTreeSet::new();
+        let mut marks = BTreeSet::new();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -155,13 +173,13 @@ impl NetworkState {
                 }
                 (heard.pending.take(), heard.index)
             };
-            let before = std::mem::replace(&mut down, self.down.lock().clone());
-            let pending = self.with_saved(pending, before.symmetric_difference(&down));
+            let before = std::mem::replace(&mut marks, self.marks.lock().clone());
+            let pending = self.with_saved(pending, before.symmetric_difference(&marks).map(|(key, _)| key));
             let began = Instant::now();
             // What changed comes first, because it is waited for.
             let work = async {
                 let mut done = match pending {
-                    Some(pending) => self.apply(&node, &*executor, pending, &down).await,
+                    Some(pending) => self.apply(&node, &*executor, pending, &marks).await,
                     None if doubtful => {
                         executor
                             .apply_networks(NetworkUpdate::Changed(Changed::new()))
@@ -227,18 +245,18 @@ impl NetworkState {
         node: &NodeId,
         executor: &dyn Executor,
         pending: Pending,
-        down: &BTreeSet<String>,
+        marks: &BTreeSet<(String, Mark)>,
     ) -> Result<(), TaskError> {
         let mut own = pending.clone();
-        for key in down {
+        for (key, mark) in marks {
             let entry = match &mut own {
                 Pending::Whole(network_entries) => network_entries.get_mut(key),
                 Pending::Changed(changed) => changed.get_mut(key).and_then(Option::as_mut),
             };
             if let Some(NetworkEntry::Endpoint(endpoint)) = entry.map(Arc::make_mut) {
                 // Its own names have to resolve during a restart.
-                endpoint.starting |= endpoint.live;
-                (endpoint.live, endpoint.fallback) = (false, false);
+                endpoint.starting = *mark == Mark::Down && (endpoint.starting || endpoint.live);
+                (endpoint.live, endpoint.fallback) = (*mark == Mark::Early, false);
             }
         }
         let applied = executor.apply_networks(match own {

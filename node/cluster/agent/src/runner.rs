@@ -84,7 +84,7 @@ pub(crate) struct Runner {
     pub node_fault: bool,
     pub worker: Arc<Worker>,
     pub attempts: Attempts,
-    /// This agent has seen the container run, and no user has stopped it since.
+    /// This agent has prepared the container or seen it run, and no user has stopped it since.
     pub was_continuous: bool,
 }
 
@@ -122,6 +122,9 @@ impl Runner {
             let state = self.status.lock().state;
             if state >= TaskState::Running {
                 self.provided = None;
+            }
+            if wanted.desired() > TaskState::Running {
+                self.shared.networks.set_early(&wanted.task.id, false);
             }
             let step = taskstep::step(state, wanted.desired(), wanted.assigned);
             let reported = step.report.is_some();
@@ -241,6 +244,7 @@ impl Runner {
             Act::Prepare => {
                 let prepare = async move { executor.prepare(&task, image_id).await };
                 shared.uninterrupted(prepare).await?;
+                self.was_continuous = true;
             }
             Act::Start => return self.start(task, files, permit).await,
             Act::Wait => {

@@ -207,6 +207,20 @@ impl Worker {
         })
     }
 
+    /// The last status of the task of the same version that `task` was created to restart, if that ended on this node.
+    pub fn ended_predecessor(&self, task: &Task) -> Option<TaskStatus> {
+        self.tables.lock().entries.values().find_map(|entry| {
+            let other = entry.wanted.borrow().task.clone();
+            // One log entry retires the one and creates the other. An older task says nothing about what runs elsewhere.
+            let is_predecessor = (&other.service_id, other.slot) == (&task.service_id, task.slot)
+                && other.spec_version == task.spec_version
+                && other.desired >= TaskState::Shutdown
+                && other.meta.touched == task.meta.version;
+            let status = is_predecessor.then(|| entry.status.lock().clone());
+            status.filter(|status| status.state.is_terminal())
+        })
+    }
+
     /// Every task that this node has a runner for.
     pub fn ids(&self) -> Vec<TaskId> {
         self.tables.lock().entries.keys().cloned().collect()
@@ -266,6 +280,7 @@ impl Worker {
                 () = runner.run() => {}
             }
             worker.shared.networks.set_down(&id, false);
+            worker.shared.networks.set_early(&id, false);
             let entry = worker.tables.lock().entries.remove(&id);
             if entry.is_some_and(|entry| entry.wanted.borrow().task.spec.plugin_spec.is_some()) {
                 worker.plugins_unused.notify_one();

@@ -2,6 +2,8 @@
 //!
 //! The end is reported as usual, and a restart retracts that report. If a manager has received it all the same, the task is
 //! revoked in the next session, and its successor waits until it has stopped.
+//!
+//! A successor that only waits for its restart delay is started by the same rules, in the place of the task that ended.
 
 use super::{Failure, Interruption, Runner, Wanted};
 use crate::executor::{Started, TaskError};
@@ -21,8 +23,13 @@ impl Runner {
     /// Returns when something else is wanted, or after an attempt to restart.
     pub(super) async fn rest(&mut self, wanted: &Wanted) -> Result<(), Interruption> {
         let (task, status) = (&wanted.task, self.status.lock().clone());
-        let stands = status.state.is_terminal() && wanted.desired() == TaskState::Running;
-        if stands {
+        let has_ended = status.state.is_terminal();
+        let is_held = wanted.desired() == TaskState::Ready;
+        let is_delayed = is_held && status.state == TaskState::Ready && task.start_after.is_some();
+        let ended = is_delayed.then(|| self.worker.ended_predecessor(task)).flatten();
+        let status = ended.unwrap_or(status);
+        let stands = status.state.is_terminal() && wanted.desired() <= TaskState::Running;
+        if stands && has_ended {
             self.shared.networks.set_down(&task.id, true);
         }
         let Some(delay) = self.attempts.delay(task, &status, uptime()).filter(|_| stands) else {
@@ -35,6 +42,8 @@ impl Runner {
             confirmation = self.await_turn(wanted, &status, delay) => confirmation,
         };
         tracing::info!(task = %task.id, "restarting a task's container without the managers");
+        self.shared.networks.set_down(&task.id, true);
+        self.shared.networks.set_early(&task.id, is_held);
         self.attempts.record(task, &status, uptime());
         let result = match self.restart(wanted).await {
             Ok(started) => {

@@ -123,6 +123,36 @@ fn a_node_restarts_crashed_containers_by_their_policy() {
     });
 }
 
+#[test]
+#[ignore = "waits for several timeouts"]
+fn a_node_starts_a_successor_that_waits_for_its_restart_delay() {
+    let mut c = Cluster::form(1, 1);
+    let options =
+        format!("{ON_SECOND} -p 8080:80 --stop-signal KILL --restart-delay 20s --mount src=data,dst=/data");
+    servers(&c, "web", 1, &words(&options));
+    crash(&c.hosts[1], "web");
+    eventually("the successor is prepared", LIMIT, || {
+        let tasks = c.tasks(0, "web");
+        tasks
+            .iter()
+            .any(|task| task.state.starts_with("Ready"))
+            .then_some(())
+    });
+    c.hosts[0].crash();
+    let host = &c.hosts[1];
+    assert!(running(host, "web").is_empty());
+    eventually("it responds", LIMIT, || ask(host, &host.address, 8080));
+    await_restart(host, &crash(host, "web"));
+
+    let before = running(host, "web");
+    c.hosts[0].start();
+    c.await_running(0, "web", 1, LIMIT);
+    assert_eq!(
+        (running(&c.hosts[1], "web"), c.tasks(0, "web").len()),
+        (before, 2)
+    );
+}
+
 /// The remaining manager accepts the report of the crash, and commits it when the quorum returns.
 #[test]
 #[ignore = "waits for several timeouts"]
