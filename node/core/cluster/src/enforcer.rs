@@ -3,7 +3,7 @@
 use crate::draft::Draft;
 use crate::node_loss::Policy;
 use crate::orchestrator::update;
-use crate::replacement::lost;
+use crate::replacement::{leaves_hung_disk, lost};
 use crate::scheduler::filter::disk;
 use crate::scheduler::fit;
 use crate::step::earliest;
@@ -17,7 +17,7 @@ use std::time::Duration;
 const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Whether a task may not stay on its node: drained, excluded by the constraints of the service as it is now, or unable to
-/// start there. The task runs until its node has stopped it, and holds its resources and ports so long.
+/// start or serve there. The task runs until its node has stopped it, and holds its resources and ports so long.
 pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Option<StopReason> {
     let node = state
         .node(&task.node_id)
@@ -41,10 +41,9 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::Constraints)
     } else if is_off_its_data(state, task) {
         Some(StopReason::Moved)
-    } else if is_unstarted
-        && task.slot != 0
+    } else if task.slot != 0
         && node.status.state == NodeState::Ready
-        && should_avoid_disk(state, task)
+        && ((is_unstarted && should_avoid_disk(state, task)) || leaves_hung_disk(state, task))
     {
         Some(StopReason::NodeCondition)
     } else if !is_assigned(task)

@@ -1,10 +1,11 @@
-//! Replaces the serving tasks of a node that is drained, or that no longer meets their constraints.
+//! Replaces the serving tasks of a node that is drained, no longer meets their constraints, or has a hung disk.
 
 use super::pair::{can_stage, is_serving};
-use super::{confirm, lost, request, shut_down, version};
+use super::{confirm, lost, overlap, request, shut_down, version};
 use crate::draft::Draft;
 use crate::enforcer;
-use crate::orchestrator::{Scene, Slot, update};
+use crate::orchestrator::{Scene, Slot, replica_tasks, update};
+use crate::scheduler::filter::disk;
 use crate::task::{self, ended_by_itself, is_assigned, is_on_lost_node, is_over, is_wanted};
 use shoal_node_core_host::task::restart_rules;
 use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
@@ -37,14 +38,40 @@ impl Drains {
 /// The reason why `old` has to leave its node, if it keeps serving until a successor is prepared.
 pub(crate) fn awaits_successor(state: &State, service: &Service, old: &Task) -> Option<StopReason> {
     enforcer::must_leave(state, service, old).filter(|reason| {
-        matches!(reason, StopReason::NodeDrained | StopReason::Constraints)
-            && is_serving(old)
-            && old.slot != 0
-            && old.job_iteration.is_none()
-            && !is_on_lost_node(state, old)
-            && !enforcer::is_off_its_data(state, old)
-            && can_stage(state, old, old)
+        matches!(
+            reason,
+            StopReason::NodeDrained | StopReason::Constraints | StopReason::NodeCondition
+        ) && can_await_successor(state, old)
     })
+}
+
+fn can_await_successor(state: &State, old: &Task) -> bool {
+    is_serving(old)
+        && old.slot != 0
+        && old.job_iteration.is_none()
+        && !is_on_lost_node(state, old)
+        && !enforcer::is_off_its_data(state, old)
+        && can_stage(state, old, old)
+}
+
+/// Whether a serving task leaves its hung disk, because its service serves from no other. It may be unharmed, so it only
+/// leaves for a successor that serves.
+pub(crate) fn leaves_hung_disk(state: &State, old: &Task) -> bool {
+    let serves_elsewhere = |task: &Task| {
+        is_serving(task)
+            && state
+                .node(&task.node_id)
+                .is_some_and(|node| node.is_in_service() && !disk::is_hung(node))
+    };
+    // A replacement that has begun is completed, although its successor or another replica's now serves.
+    let is_successor =
+        |new: &Task| new.id != old.id && is_wanted(new) && new.spec_version == old.spec_version;
+    overlap::overlaps_on_hung_disk(state, old)
+        && can_await_successor(state, old)
+        && (replica_tasks(state, old).any(|new| is_successor(new))
+            || !state
+                .tasks_of_service(&old.service_id)
+                .any(|task| serves_elsewhere(task)))
 }
 
 pub(crate) enum Departure {

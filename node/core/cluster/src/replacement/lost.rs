@@ -10,6 +10,7 @@ use super::{overlap, predecessor, shut_down};
 use crate::draft::Draft;
 use crate::node_loss::{self, Delay, Policy};
 use crate::orchestrator::{replica_tasks, restart};
+use crate::scheduler::filter::disk;
 use crate::step::earliest;
 use crate::task::{
     by_age, ended_by_itself, is_assigned, is_desired, is_on_lost_node, is_over, is_wanted, occupies,
@@ -22,7 +23,8 @@ use std::sync::Arc;
 /// Handles a wanted task on a lost node. Returns false if its replica waits for it.
 pub(crate) fn set_aside(draft: &mut Draft<'_>, service: &Service, task: &Task) -> bool {
     let state = draft.state();
-    let needs_spare = || reachable(state, service).next().is_none() && may_have_spare(state, service, task);
+    let needs_spare =
+        || reachable(state, service).next().is_none() && overlap::allows_second(state, service, task);
     match node_loss::delay(state, task) {
         None => {}
         Some(Delay::Hold(_)) if needs_spare() => {}
@@ -116,10 +118,11 @@ fn judge_spare(
     let node = state.node(&task.node_id)?;
     let is_lost = is_on_lost_node(state, task);
     if (is_lost && node.hold().is_none())
+        || (!is_lost && disk::is_hung(node))
         || task.status.state < TaskState::Starting
         || is_over(task)
         || others.iter().any(|other| other.spec_version != task.spec_version)
-        || !may_have_spare(state, service, task)
+        || !overlap::allows_second(state, service, task)
     {
         return None;
     }
@@ -132,12 +135,6 @@ fn judge_spare(
         false if serves && now < confirmed_at => Spare::Stays(Some(confirmed_at)),
         _ => Spare::GivesWay,
     })
-}
-
-fn may_have_spare(state: &State, service: &Service, task: &Task) -> bool {
-    // An update may have removed the task's data from the service.
-    let has_other_data = task.spec.mounts().ne(service.spec.task_template.mounts());
-    !has_other_data && overlap::unasked_obstacle(state, service).is_none()
 }
 
 /// The tasks that get requests, or will once they run.

@@ -1,6 +1,6 @@
 //! When a task may start after the earlier tasks of its replica.
 
-use super::{is_staged, outgoing};
+use super::{is_staged, outgoing, overlap};
 use crate::lease;
 use crate::node_loss::{self, relatives};
 use crate::orchestrator::nanos;
@@ -18,7 +18,13 @@ fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a A
     let is_awaited = |old: &Task| match is_on_lost_node(state, old) {
         true => node_loss::delay(state, old).is_some(),
         // It has not started, and a node with a hung disk may never report its end.
-        false if old.stop_reason == Some(StopReason::NodeCondition) => false,
+        false
+            if old.stop_reason == Some(StopReason::NodeCondition)
+                && old.status.state < TaskState::Running =>
+        {
+            false
+        }
+        false if overlap::overlaps_on_hung_disk(state, old) => false,
         false => !crate::standby::tasks::is_superseded(state, old),
     };
     relatives(state, new).filter(move |old| {

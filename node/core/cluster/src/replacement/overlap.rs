@@ -4,6 +4,7 @@
 
 use crate::node_loss::{self, Policy};
 use crate::orchestrator::{rebalance, update};
+use crate::scheduler::filter::disk;
 use crate::task::is_desired;
 use crate::volumes;
 use shoal_api_types::mount::MountType;
@@ -18,7 +19,7 @@ pub(crate) fn starts_first(state: &State, old: &Task) -> bool {
     state.service(&old.service_id).is_some_and(|service| {
         let is_requested = update::UpdatePolicy::of(service).start_first
             || rebalance::handover(service).is_some_and(|handover| handover.old == old.id);
-        is_requested
+        (is_requested || overlaps_on_hung_disk(state, old))
             && !has_fixed(&old.spec)
             && !has_fixed(&service.spec.task_template)
             && old.lease.is_none()
@@ -34,6 +35,24 @@ pub fn may_overlap(spec: &ServiceSpec) -> bool {
         ..Service::default()
     };
     unasked_obstacle(&State::default(), &service).is_none()
+}
+
+/// Whether the leader may start a second task beside `task` unasked.
+pub(super) fn allows_second(state: &State, service: &Service, task: &Task) -> bool {
+    // An update may have removed the task's data from the service.
+    let has_other_data = task.spec.mounts().ne(service.spec.task_template.mounts());
+    !has_other_data && unasked_obstacle(state, service).is_none()
+}
+
+/// Whether `old` is on a hung disk, where its stop may never end, and its successor may run beside it.
+pub(super) fn overlaps_on_hung_disk(state: &State, old: &Task) -> bool {
+    state.node(&old.node_id).is_some_and(|node| disk::is_hung(node))
+        // The service no longer speaks for a task that is stopping, or has an earlier spec.
+        && !old.status.container.as_ref().is_some_and(|container| container.writes_volume)
+        && old.lease.is_none()
+        && !has_fixed(&old.spec)
+        && !volumes::is_exclusive(state, old)
+        && state.service(&old.service_id).is_some_and(|service| allows_second(state, service, old))
 }
 
 /// Why the leader may not start a second task of a replica unasked.

@@ -4,7 +4,7 @@ use crate::across_nodes::{name, ok};
 use crate::conditions::{await_listed, await_text};
 use crate::slow::{delay_syncs, settled_leader, with_slow_disks};
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::run_ok;
+use shoal_tests_harness::{eventually, run_ok};
 use std::process::Command;
 use std::time::Duration;
 
@@ -41,6 +41,35 @@ fn a_manager_reports_its_hung_disk() {
         delay_syncs(&c.hosts[hung], Duration::ZERO);
         await_listed(&c.hosts[other], "disk-hung", false);
     }
+}
+
+#[test]
+#[ignore = "takes 30 s: tests/run long failures"]
+fn a_stateless_service_leaves_a_hung_disk() {
+    let c = with_slow_disks(Cluster::form(1, 1));
+    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
+    c.await_ready(2);
+    let set = |availability: &str| {
+        ok(
+            manager,
+            &format!("node update --availability {availability} {}", name(manager)),
+        )
+    };
+    set("pause");
+    c.sleepers(0, "web", 1, &[]);
+    c.sleepers(0, "db", 1, &["--mount", "type=volume,src=data,dst=/data"]);
+    set("active");
+    delay_syncs(worker, Duration::from_secs(600));
+    await_listed(manager, "disk-hung", true);
+    eventually("web runs on the other node", Duration::from_secs(15), || {
+        (c.spread(0, "web") == [(name(manager), 1)].into()).then_some(())
+    });
+    assert_eq!(c.spread(0, "db"), [(name(worker), 1)].into());
+
+    delay_syncs(worker, Duration::ZERO);
+    await_listed(manager, "disk-hung", false);
+    assert_eq!(c.tasks(0, "db").len(), 1);
+    assert_eq!(c.pids(1).len(), 1);
 }
 
 #[test]

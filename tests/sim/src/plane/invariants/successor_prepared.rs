@@ -116,7 +116,7 @@ fn needs_successor(state: &State, task: &Task) -> bool {
                 .any(|own| (&own.service, own.slot) == replica)
     });
     match task.stop_reason {
-        Some(StopReason::Updated | StopReason::Rebalanced) => true,
+        Some(StopReason::Updated | StopReason::Rebalanced | StopReason::NodeCondition) => true,
         // These are how a global service is scaled down.
         Some(StopReason::Constraints | StopReason::NodeDrained) => {
             task.slot != 0 && task.job_iteration.is_none() && !is_fenced

@@ -4,6 +4,7 @@ mod drain_plan;
 mod failover;
 mod fetch_ahead;
 mod huge;
+mod hung_disk;
 mod moves;
 mod node_loss;
 mod operators;

@@ -45,7 +45,7 @@ pub(super) fn hold(world: &World, node: &str) -> Option<HoldReason> {
         .map(|hold| hold.reason)
 }
 
-fn report(world: &mut World, node: &str, kind: ConditionKind) {
+pub(super) fn report(world: &mut World, node: &str, kind: ConditionKind) {
     let message = String::new();
     world.redescribe(node, |node| {
         node.description.conditions = vec![Condition { kind, message }]
