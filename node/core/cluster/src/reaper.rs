@@ -2,6 +2,7 @@
 
 use crate::draft::Draft;
 use crate::orchestrator;
+use crate::replacement::version;
 use crate::task::{by_age, is_assigned, is_over, is_wanted, was_stopped};
 use crate::volumes;
 use shoal_raft_objects::{ServiceId, Task, TaskState};
@@ -62,7 +63,12 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
                 && container.is_some_and(|own| own.writes_volume && own.generated_volumes.is_empty())
         });
         let stopped = stopped.max_by(|a, b| by_age(a, b));
-        let needed: Vec<_> = with_volumes.chain(rested).chain(stopped).collect();
+        // The replica returns to its version if the new one cannot start.
+        let state = draft.state();
+        let replaced = (service.as_ref().zip(slot.tasks.first()))
+            .and_then(|(service, any)| version::last_replaced(state, service, any).cloned());
+        let needed = with_volumes.chain(rested).chain(stopped).chain(&replaced);
+        let needed: Vec<_> = needed.collect();
         for task in history.into_iter().filter(|t| is_over(t) && !is_wanted(t)) {
             if left <= limit {
                 break;

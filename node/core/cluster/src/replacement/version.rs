@@ -7,7 +7,7 @@ use super::pair::{is_serving, predecessor};
 use crate::constraint;
 use crate::orchestrator::depends::{has_hold_status, is_any_unfinished};
 use crate::orchestrator::{global, is_dirty, replica_tasks, update};
-use crate::status::text::never_ran;
+use crate::status::text::{self, never_ran};
 use crate::task::{by_age, is_on_lost_node, is_wanted, version_of, was_stopped};
 use shoal_raft_objects::service::{ModeKind, UpdateState};
 use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState};
@@ -21,7 +21,7 @@ pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Ser
     let keeps = match status.state {
         UpdateState::Paused => true,
         // The version that was to be rolled back may be one that crashes.
-        UpdateState::RollbackPaused => runs || was_stopped(last),
+        UpdateState::RollbackPaused => runs || was_stopped(last) || text::names_failed_start(&status.message),
         // An update that waits for dependencies has counted no slots, and `while_held` chooses its version.
         UpdateState::Updating => {
             let is_lost = is_on_lost_node(state, last) && (runs || last.status.node_fault);
@@ -34,18 +34,29 @@ pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Ser
         .then(|| version_of(service, last))
 }
 
-/// The version that a replica ran until an update stopped it for `failed`, whose program never ran and so changed no data.
+/// The version that a replica ran until an update stopped it, if the program of `failed` never ran and so changed no data.
 pub(crate) fn after_failed_start(state: &State, service: &Service, failed: &Task) -> Option<Service> {
-    let is_paused = service.update_status.as_ref()?.state == UpdateState::Paused;
-    if !(is_paused && failed.by_update && failed.restarts == 0 && never_ran(failed)) {
+    let node = state.node(&failed.node_id).map(|node| &**node);
+    if !(update::is_paused(service) && never_ran(failed)) || is_dirty(service, failed, node) {
         return None;
     }
-    let history =
-        replica_tasks(state, failed).filter(|task| task.id != failed.id && task.desired < TaskState::Remove);
-    let old = history.max_by_key(|task| task.meta.entered)?;
+    last_replaced(state, service, failed).map(|old| version_of(service, old))
+}
+
+/// The last task of the replica of `any` whose program ran, if an unfinished update has stopped it.
+pub(crate) fn last_replaced<'a>(state: &'a State, service: &Service, any: &'a Task) -> Option<&'a Arc<Task>> {
+    if !update::is_paused(service) && !update::is_under_way(service) {
+        return None;
+    }
+    let ran = replica_tasks(state, any).filter(|task| {
+        task.desired < TaskState::Remove
+            && task.status.state >= TaskState::Running
+            && task.status.container.is_some()
+            && !never_ran(task)
+    });
+    let old = ran.max_by(|a, b| by_age(a, b))?;
     let node = state.node(&old.node_id).map(|node| &**node);
-    let was_replaced = old.stop_reason == Some(StopReason::Updated) && old.status.container.is_some();
-    (was_replaced && is_dirty(service, old, node)).then(|| version_of(service, old))
+    (old.stop_reason == Some(StopReason::Updated) && is_dirty(service, old, node)).then_some(old)
 }
 
 /// The same as [`after`] for the replica that `any` belongs to.

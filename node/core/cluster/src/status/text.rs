@@ -50,6 +50,11 @@ pub(crate) fn never_ran(task: &Task) -> bool {
     }
 }
 
+/// Whether an update has stopped for a task whose program never ran.
+pub(crate) fn names_failed_start(message: &str) -> bool {
+    message.contains(START_FAILED)
+}
+
 /// Whether the error says nothing but this exit status.
 pub fn is_only_exit_status(error: &str, exit_code: impl std::fmt::Display) -> bool {
     error == format!("task: non-zero exit ({exit_code})")

@@ -75,7 +75,7 @@ fn judge(before: &State, after: &State, may_stop: impl Fn(&Task, &[&Task]) -> bo
         };
         if is_desired(new)
             || !needs_successor(before, new)
-            || !(is_up(before) && is_up(after))
+            || [before, after].into_iter().any(|state| !is_up(state))
             || !before.managers_support(FeatureLevel::V8)
         {
             continue;

@@ -4,7 +4,7 @@ use super::fetch_ahead::{beside_an_empty_node, deploy, message, play, running, s
 use super::{unreliable, watch};
 use shoal_api_types::swarm::ServiceCommand::{Start, Stop};
 use shoal_node_core_cluster::recovery;
-use shoal_raft_objects::{FeatureLevel, Object, TaskId, Write, image_of};
+use shoal_raft_objects::{Cluster, FeatureLevel, Object, TaskId, Write, image_of};
 use shoal_tests_sim::plane::world::World;
 
 const SERVICES: [&str; 7] = [
@@ -104,6 +104,31 @@ fn a_replica_returns_to_its_version_if_the_new_one_cannot_start() {
         }
         play(&mut world, "update web image=two; run 30s");
         assert_eq!(images(&world), vec!["two"; old.len()], "{options}");
+    }
+}
+
+#[test]
+fn a_replica_returns_to_its_version_if_a_rollback_cannot_start() {
+    for second in ["env=A=1; run 20s; rollback web", "env=A=1 action=rollback"] {
+        for limit in [5, 1] {
+            let mut world = deploy(World::new(1, 1), "replicas=1");
+            let mut cluster = world.state.cluster().map(|known| Cluster::clone(known)).unwrap();
+            cluster.spec.task_history_limit = limit;
+            let (version, object) = (cluster.meta.version, cluster.into());
+            world.must(vec![Write::Spec { object, version }]);
+            let old = images(&world);
+            play(&mut world, "update web image=unstartable; run 20s");
+            assert_eq!(images(&world), old, "{limit}");
+            play(&mut world, &format!("update web {second}; run 40s"));
+            assert!(
+                message(&world).starts_with("rollback paused"),
+                "{}",
+                message(&world)
+            );
+            assert_eq!(images(&world), old, "{second}; {limit}");
+            play(&mut world, "crash web; run 40s");
+            assert_eq!(images(&world), old, "{second}; {limit}; after a crash");
+        }
     }
 }
 
