@@ -202,3 +202,33 @@ fn an_update_names_the_hold_that_delays_it() {
     run_ok(&mut manager.shoal_command(&remedy.split(' ').collect::<Vec<_>>()));
     assert!(update.wait().expect("shoal ends").success() && is_named);
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_replica_restarts_with_a_secret_that_was_removed_during_its_update() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let file = host.data_root().with_file_name("password");
+    std::fs::write(&file, "old").unwrap();
+    let id = typed(host, &format!("secret create old {}", file.display()));
+    c.sleepers(0, "db", 1, &["--secret", "old"]);
+    let first = typed(host, "ps -q");
+    typed(
+        host,
+        "service update -d --secret-rm old --constraint-add node.role==wroker db",
+    );
+    typed(host, "secret rm old");
+    assert_eq!(typed(host, "secret ls -q"), "");
+
+    typed(host, &format!("kill {first}"));
+    let second = eventually("the replica runs again", SOON, || {
+        Some(typed(host, "ps -q")).filter(|now| !now.is_empty() && *now != first)
+    });
+    assert_eq!(typed(host, &format!("exec {second} cat /run/secrets/old")), "old");
+
+    typed(host, "service update --constraint-rm node.role==wroker db");
+    eventually("the secret is deleted", SOON, || {
+        let found = host.docker(&["secret", "inspect", id.trim()]);
+        (!found.status.success()).then_some(())
+    });
+}

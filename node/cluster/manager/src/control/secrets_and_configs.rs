@@ -177,8 +177,8 @@ fn update<T: Versioned>(
 
 /// Deletes the object with its earlier versions, unless a service uses one of them.
 fn removal<T: Versioned>(state: &State, known: &T) -> Result<Vec<Write>> {
-    let versions = secret_versions::earlier_versions(state, known).chain([known]);
-    let ids: Vec<&str> = versions.map(|version| T::id_str(version.id())).collect();
+    let versions = || secret_versions::earlier_versions(state, known).chain([known]);
+    let ids: Vec<&str> = versions().map(|version| T::id_str(version.id())).collect();
     let specs = state.services().iter().map(|service| &service.spec);
     let users = specs.filter(|spec| {
         T::references(&spec.task_template).any(|(id, _)| ids.contains(&id))
@@ -194,12 +194,9 @@ fn removal<T: Versioned>(state: &State, known: &T) -> Result<Vec<Write>> {
             users.join(", ")
         )));
     }
-    let delete = |id: &str| Write::Delete {
-        kind: T::KIND,
-        id: id.to_owned(),
-        touched: None,
-    };
-    Ok(ids.into_iter().map(delete).collect())
+    Ok(versions()
+        .map(|version| secret_versions::remove(state, version))
+        .collect())
 }
 
 /// By id, by name, or by an unambiguous prefix of the id.

@@ -13,6 +13,7 @@ pub(crate) mod rollout;
 pub use kinds::Versioned;
 pub use rollout::adopt_new_versions;
 
+use crate::task::is_desired;
 use shoal_raft_objects::{Annotations, Write};
 use shoal_raft_store::State;
 
@@ -51,6 +52,33 @@ pub fn replace<T: Versioned>(state: &State, current: &T, version: u64, new: T) -
         None => Write::Create(new.into_object()),
     };
     vec![step_down, take_over]
+}
+
+/// The write that removes one version. If a task may have to restart with it, as during an update that fails, it only loses its name.
+pub fn remove<T: Versioned>(state: &State, version: &T) -> Write {
+    let id = T::id_str(version.id());
+    let is_needed = state.tasks().iter().any(|task| {
+        is_desired(task)
+            && state.service(&task.service_id).is_some()
+            && T::references(&task.spec).any(|(own, _)| own == id)
+    });
+    if !is_needed {
+        return Write::Delete {
+            kind: T::KIND,
+            id: id.to_owned(),
+            touched: None,
+        };
+    }
+    let mut nameless = version.clone();
+    nameless.annotations_mut().name = format!("{SEPARATOR}{id}");
+    Write::Spec {
+        object: nameless.into_object(),
+        version: version.meta().version,
+    }
+}
+
+fn is_removed<T: Versioned>(object: &T) -> bool {
+    former_name(object) == Some("")
 }
 
 /// The versions that had the name of `current` before it.

@@ -1,10 +1,11 @@
 //! The leader's part: services that the deploy did not update get the new versions, and unused versions are deleted.
 //!
 //! A version is kept while a spec, a previous spec or a task that has not ended refers to it. That bounds their number.
+//! One that the user has removed is not kept for a rollback of a finished update.
 
-use super::{STACK_LABEL, Versioned, is_earlier, successor};
+use super::{STACK_LABEL, Versioned, is_earlier, is_removed, successor};
 use crate::orchestrator::update;
-use crate::task::is_over;
+use crate::task::{is_desired, is_over};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Config, Secret, Service, TaskSpec, Time, Write};
 use shoal_raft_store::State;
@@ -92,11 +93,20 @@ fn all_earlier<T: Versioned>(view: &State) -> BTreeMap<&str, &T> {
 }
 
 fn delete_unused<T: Versioned>(view: &State, mut earlier: BTreeMap<&str, &T>) -> Vec<Write> {
-    let specs = view
-        .services()
+    for service in view.services().iter() {
+        let is_unfinished = update::is_under_way(service) || update::is_paused(service);
+        let previous = service.previous_spec.iter();
+        for (id, _) in previous.flat_map(|spec| T::references(&spec.task_template)) {
+            if is_unfinished || earlier.get(id).is_some_and(|object| !is_removed(*object)) {
+                earlier.remove(id);
+            }
+        }
+    }
+    let specs = view.services().iter().map(|service| &service.spec);
+    let tasks = view
+        .tasks()
         .iter()
-        .flat_map(|service| service.previous_spec.iter().chain([&service.spec]));
-    let tasks = view.tasks().iter().filter(|task| !is_over(task));
+        .filter(|task| !is_over(task) || is_desired(task));
     for template in specs
         .map(|spec| &spec.task_template)
         .chain(tasks.map(|task| &*task.spec))
