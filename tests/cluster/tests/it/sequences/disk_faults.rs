@@ -4,7 +4,7 @@ use super::Failure;
 use super::ledger::Rewind;
 use super::observe::{items, poll};
 use super::operator::{Operator, Outcome};
-use super::project::Role;
+use super::project::{Role, Tool};
 use super::steps::{DiskFault, Outage, Place};
 use crate::conditions::Mounted;
 use serde_json::Value;
@@ -75,6 +75,14 @@ impl Operator<'_> {
         self.logs[DB].restoring = is_done.then(|| point.clone());
         self.settle(true)?;
         self.require(self.is_db_running()?, "a restore without room stops the database")?;
+        // The node notices the free space with its next check.
+        poll("a disk with room is reported as full", |_| {
+            let status = self.run(Tool::Shoal, "status").map(|_| self.output.clone());
+            match status.map_err(|failure| failure.to_string())? {
+                text if text.contains("Disk full") => Err(text),
+                _ => Ok(()),
+            }
+        })?;
         self.restore_version("", point)
     }
 
