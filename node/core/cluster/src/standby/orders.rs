@@ -127,13 +127,15 @@ pub(crate) fn templates(state: &State, record: &Standby, node: &NodeId) -> Vec<T
     tasks.collect()
 }
 
-/// The nodes whose orders the event may change, other than by their own tasks.
+/// The nodes whose orders the event may change.
 pub(crate) fn concerned_nodes(view: &State, event: &Event) -> Vec<NodeId> {
     let records: Vec<_> = match (event.old(), event.object()) {
         (Some(Object::Standby(old)), Object::Standby(new)) => vec![old, new],
         (_, Object::Standby(record)) => vec![record],
         _ if view.standbys().is_empty() => Vec::new(),
         (_, Object::Service(service)) => view.standbys_of_service(&service.spec.name).collect(),
+        // The tasks show which version a promotion would start.
+        (_, Object::Task(task)) => view.standbys_of_service(&task.service.name).collect(),
         (_, Object::Node(node)) => view.standbys_of_node(&node.id).collect(),
         (_, Object::Volume(copy)) => view.standbys_of_node(&copy.node).collect(),
         (Some(Object::Cluster(old)), Object::Cluster(new)) if moves::is_progress(event) => {
