@@ -128,7 +128,7 @@ pub struct Boot {
     pub product_uuid: String,
     /// The permanent addresses of its network cards.
     pub macs: Vec<[u8; 6]>,
-    /// A user has confirmed that this machine replaces the node's former one. Never stored.
+    /// A user has confirmed that this machine replaces the node's former one. Stored only until that one's leases have ended.
     pub takes_over: bool,
 }
 
