@@ -3,9 +3,9 @@
 use super::slot::Slot;
 use super::{Scene, update};
 use crate::node_loss::Policy;
-use crate::replacement::{self, Departure, order, version};
+use crate::replacement::{self, Departure, lost, order, version};
 use crate::step::earliest;
-use crate::task::{self, is_on_lost_node, is_over};
+use crate::task::{self, is_over};
 use crate::{constraint, enforcer};
 use shoal_node_core_host::task::restart_rules::RestartRules;
 use shoal_node_core_host::task::shared_network;
@@ -53,7 +53,7 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
     }
     let mut evicted = None;
     for old in slot.wanted() {
-        let lost = is_on_lost_node(scene.draft.state(), old);
+        let lost = lost::is_out_of_reach(scene.draft.state(), service, old);
         let leaves = enforcer::must_leave(scene.draft.state(), service, old);
         let done = old.job_iteration.is_some() && old.status.state == TaskState::Complete;
         if done || !(is_over(old) || lost || leaves.is_some()) {

@@ -88,7 +88,7 @@ pub(crate) fn depart(draft: &mut Draft<'_>, service: &Service, old: &Task) -> De
     }
     if let Some(reason) = enforcer::must_leave(draft.state(), service, old) {
         shut_down(draft, old, TaskState::Shutdown, reason);
-    } else if !is_on_lost_node(draft.state(), old) {
+    } else if !lost::is_out_of_reach(draft.state(), service, old) {
         draft.desire(old, TaskState::Shutdown, None);
     } else if !lost::set_aside(draft, service, old) {
         return Departure::AwaitsNode;

@@ -5,32 +5,68 @@
 //!
 //! A hold keeps a node's tasks from being stranded, except for one of a service that has no reachable replica. That task's
 //! replacement is a *spare*: it serves while the hold lasts, and gives way if the original turns out to be running.
+//!
+//! Such a task on a node with a broken data path gets a spare too. It is never stopped for it, because it still serves that
+//! node's visitors, and may be the only task that reaches its database.
 
-use super::{overlap, predecessor, shut_down};
+use super::{is_serving, overlap, predecessor, shut_down};
 use crate::draft::Draft;
 use crate::node_loss::{self, Delay, Policy};
-use crate::orchestrator::{replica_tasks, restart};
+use crate::orchestrator::{is_dirty, replica_tasks, restart, update};
 use crate::scheduler::filter::disk;
+use crate::scheduler::fit;
 use crate::step::earliest;
 use crate::task::{
     by_age, ended_by_itself, is_assigned, is_desired, is_on_lost_node, is_over, is_wanted, occupies,
 };
 use crate::{enforcer, liveness, volumes};
-use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState, Time};
+use shoal_raft_objects::{ConditionKind, Node, NodeState, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
-/// Handles a wanted task on a lost node. Returns false if its replica waits for it.
+/// Whether the wanted `task` is on a lost node, or needs a spare because other nodes reach no task of its service.
+pub(crate) fn is_out_of_reach(state: &State, service: &Service, task: &Task) -> bool {
+    let has_spare = || {
+        let mut tasks = state.tasks_of_service(&service.id);
+        tasks.any(|other| other.stranded && is_desired(other) && is_isolated(state, other))
+    };
+    // An update replaces it elsewhere anyway.
+    let awaits_update = || {
+        let node = state.node(&task.node_id).map(|node| &**node);
+        is_dirty(service, task, node) && !update::is_paused(service)
+    };
+    is_on_lost_node(state, task)
+        || (is_isolated(state, task)
+            && is_serving(task)
+            && !awaits_update()
+            && needs_spare(state, service, task)
+            && !has_spare()
+            && fit::elsewhere(state, task))
+}
+
+/// Whether only its own node reaches the task on its overlay networks.
+pub(super) fn is_isolated(state: &State, task: &Task) -> bool {
+    is_assigned(task)
+        && !task.networks.is_empty()
+        && state.node(&task.node_id).is_some_and(|node| {
+            node.status.state == NodeState::Ready && node.has_condition(ConditionKind::DataPathBroken)
+        })
+}
+
+fn needs_spare(state: &State, service: &Service, task: &Task) -> bool {
+    reachable(state, service).next().is_none() && overlap::allows_second(state, service, task)
+}
+
+/// Handles a wanted task that is out of reach. Returns false if its replica waits for it.
 pub(crate) fn set_aside(draft: &mut Draft<'_>, service: &Service, task: &Task) -> bool {
     let state = draft.state();
-    let needs_spare =
-        || reachable(state, service).next().is_none() && overlap::allows_second(state, service, task);
     match node_loss::delay(state, task) {
         None => {}
-        Some(Delay::Hold(_)) if needs_spare() => {}
+        Some(Delay::Hold(_)) if needs_spare(state, service, task) => {}
         Some(_) => return false,
     }
-    match draft.state().node(&task.node_id) {
+    match state.node(&task.node_id) {
+        Some(_) if is_isolated(state, task) => set_stranded(draft, task, true),
         Some(node) if node.status.absence.is_some() && occupies(task) => set_stranded(draft, task, true),
         Some(_) => shut_down(draft, task, TaskState::Shutdown, StopReason::NodeDown),
         None => shut_down(draft, task, TaskState::Shutdown, StopReason::NodeRemoved),
@@ -80,7 +116,7 @@ pub(crate) fn settle(draft: &mut Draft<'_>, service: &Service) -> Option<Time> {
             }
             Some(Spare::GivesWay) => true,
             None if is_replaced || (is_over(&task) && !is_final) => false,
-            None if is_final || !is_on_lost_node(state, &task) => true,
+            None if is_final || !(is_on_lost_node(state, &task) || is_isolated(state, &task)) => true,
             None => continue,
         };
         if returns {
@@ -117,20 +153,28 @@ fn judge_spare(
 ) -> Option<Spare> {
     let node = state.node(&task.node_id)?;
     let is_lost = is_on_lost_node(state, task);
+    let is_isolated = is_isolated(state, task);
+    let is_update = |other: &Arc<Task>| other.spec_version != task.spec_version;
+    // An isolated task still serves, so only a new version that runs replaces it.
+    let replaces = |other: &Arc<Task>| is_update(other) && (!is_isolated || has_taken_over(state, other));
     if (is_lost && node.hold().is_none())
         || (!is_lost && disk::is_hung(node))
         || task.status.state < TaskState::Starting
         || is_over(task)
-        || others.iter().any(|other| other.spec_version != task.spec_version)
+        || others.iter().any(replaces)
         || !overlap::allows_second(state, service, task)
     {
         return None;
     }
     let serves = others.iter().any(|other| has_taken_over(state, other));
-    let is_needed =
-        || !node.is_in_service() && reachable(state, service).all(|other| other.slot == task.slot);
+    let is_needed = || {
+        (is_isolated || !node.is_in_service())
+            && reachable(state, service).all(|other| other.slot == task.slot)
+    };
     let confirmed_at = confirmation_time(state, node);
-    Some(match is_lost {
+    Some(match is_lost || is_isolated {
+        // A failed update has taken the spare's place. The next spare has the original's version.
+        true if update::is_paused(service) && !serves && others.iter().any(is_update) => Spare::GivesWay,
         true if serves || is_needed() => Spare::Stays(None),
         false if serves && now < confirmed_at => Spare::Stays(Some(confirmed_at)),
         _ => Spare::GivesWay,
@@ -142,6 +186,7 @@ fn reachable<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item =
     state.tasks_of_service(&service.id).filter(|task| {
         is_wanted(task)
             && (!is_assigned(task) || state.node(&task.node_id).is_some_and(|node| node.is_in_service()))
+            && !is_isolated(state, task)
             && predecessor(state, task).is_none()
     })
 }

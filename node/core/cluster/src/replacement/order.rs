@@ -1,10 +1,10 @@
 //! When a task may start after the earlier tasks of its replica.
 
-use super::{is_staged, outgoing, overlap};
+use super::{is_staged, lost, outgoing, overlap};
 use crate::lease;
 use crate::node_loss::{self, relatives};
 use crate::orchestrator::nanos;
-use crate::task::{is_on_lost_node, is_wanted, occupies};
+use crate::task::{is_desired, is_on_lost_node, is_wanted, occupies};
 use shoal_raft_objects::{FeatureLevel, Node, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a A
             false
         }
         false if overlap::overlaps_on_hung_disk(state, old) => false,
+        false if is_desired(old) && lost::is_isolated(state, old) => false,
         false => !crate::standby::tasks::is_superseded(state, old),
     };
     relatives(state, new).filter(move |old| {

@@ -153,6 +153,34 @@ fn blocked_node_is_avoided(hook: &str) {
 }
 
 #[test]
+#[ignore = "takes 25 s"]
+fn an_only_replica_behind_a_blocked_data_path_gets_a_spare() {
+    let mut cluster = Cluster::form(1, 2);
+    let client = cluster.world.host();
+    let set = |availability: &str| {
+        for node in ["host1", "host2"] {
+            cluster.hosts[0].docker_ok(&["node", "update", "--availability", availability, node]);
+        }
+    };
+    set("pause");
+    servers(&cluster, "web", 1, &["--publish=8080:80"]);
+    await_tasks_reached(&cluster, &client, &[1, 1, 1]);
+    set("active");
+    let original = cluster.pids(2);
+
+    filter(&cluster.hosts[2], "input", BLOCK);
+    await_tasks_reached(&cluster, &client, &[1, 1, 1]);
+    assert_eq!(cluster.pids(0).len() + cluster.pids(1).len(), 1);
+
+    filter(&cluster.hosts[2], "input", "accept");
+    eventually("the spare is removed", LIMIT, || {
+        (cluster.pids(0).is_empty() && cluster.pids(1).is_empty()).then_some(())
+    });
+    await_tasks_reached(&cluster, &client, &[1, 1, 1]);
+    assert_eq!(cluster.pids(2), original);
+}
+
+#[test]
 #[ignore = "watches for 45 s"]
 fn no_node_is_blamed_for_loss_or_its_peers() {
     let (cluster, client) = serving(2);

@@ -5,6 +5,7 @@ mod failover;
 mod fetch_ahead;
 mod huge;
 mod hung_disk;
+mod isolated_node;
 mod moves;
 mod node_loss;
 mod operators;
