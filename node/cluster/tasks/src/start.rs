@@ -44,7 +44,8 @@ pub(crate) async fn start(
         Err(e) => {
             let error = match e.class {
                 // It may have run.
-                Class::Conflict | Class::NotFound => fatal(e),
+                Class::Conflict => fatal(e),
+                Class::NotFound if !runner.containers.contains(&task.name()) => fatal(e),
                 // Docker's words. They tell the managers that the program has changed no data.
                 _ => fatal(format!("starting container failed: {e}")),
             };

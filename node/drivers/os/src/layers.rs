@@ -74,14 +74,29 @@ impl Layers {
 
     /// What there would have to be made for something to be at this path; `None` if something is.
     pub fn missing(&self, path: &str) -> io::Result<Option<Missing>> {
-        Ok(self.walk(path)?.err())
+        Ok(self.walk(path, &mut Vec::new())?.err())
+    }
+
+    /// Where the path leads by the layers' links, whether or not something is there.
+    pub fn resolve(&self, path: &str) -> io::Result<String> {
+        let mut names = Vec::new();
+        if let Err(missing) = self.walk(path, &mut names)? {
+            names = missing
+                .parents
+                .into_iter()
+                .map(|(name, _)| name)
+                .chain(missing.names)
+                .collect();
+        }
+        Ok(format!("/{}", String::from_utf8_lossy(&names.join(&b'/'))))
     }
 
     fn find(&self, path: &str) -> io::Result<Entry> {
-        Ok(self.walk(path)?.unwrap_or(Entry::Nothing))
+        Ok(self.walk(path, &mut Vec::new())?.unwrap_or(Entry::Nothing))
     }
 
-    fn walk(&self, path: &str) -> io::Result<Result<Entry, Missing>> {
+    /// `reached` receives the names that lead to the entry without links.
+    fn walk(&self, path: &str, reached: &mut Vec<Vec<u8>>) -> io::Result<Result<Entry, Missing>> {
         let mut todo: Vec<Vec<u8>> = names(path.as_bytes()).collect();
         let mut trail: Vec<(Vec<u8>, Directory)> = Vec::new();
         let mut links = 0;
@@ -93,8 +108,14 @@ impl Layers {
             let here = trail.last().map_or(&self.roots, |(_, directory)| &directory.0);
             match look(here, &name)? {
                 Entry::Directory(directory) => trail.push((name, directory)),
-                Entry::File(fd) if todo.is_empty() => return Ok(Ok(Entry::File(fd))),
-                Entry::File(_) => return Ok(Ok(Entry::Nothing)),
+                Entry::File(fd) => {
+                    reached.extend(trail.into_iter().map(|(name, _)| name).chain([name]));
+                    return Ok(Ok(if todo.is_empty() {
+                        Entry::File(fd)
+                    } else {
+                        Entry::Nothing
+                    }));
+                }
                 Entry::Nothing => return Ok(Err(missing(trail, name, todo))),
                 Entry::Symlink(target) => {
                     links += 1;
@@ -108,6 +129,7 @@ impl Layers {
                 }
             }
         }
+        reached.extend(trail.iter().map(|(name, _)| name.clone()));
         let found = trail
             .pop()
             .map_or(Directory(Vec::new()), |(_, directory)| directory);

@@ -11,6 +11,7 @@ mod daemon_userns;
 mod devices;
 pub(crate) mod environment;
 mod exec;
+mod executable;
 mod files;
 mod host_check;
 mod identity;

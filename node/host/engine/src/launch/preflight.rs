@@ -1,6 +1,7 @@
-//! Finds out, without starting a container, that its image lacks its user or its program.
+//! Finds out, without starting a container, that its image lacks its user, or a program that can be executed.
 
 use super::Source;
+use super::executable::{self, Need};
 use super::prepare::{Preparer, open_layers};
 use super::requests::DEFAULT_PATH;
 use crate::error::{Result, invalid, rejected};
@@ -35,8 +36,13 @@ impl Preparer {
                 .iter()
                 .rev()
                 .find_map(|variable| variable.strip_prefix("PATH="));
-            let search = search.unwrap_or(DEFAULT_PATH);
-            check_program(&layers, &record.path, search, &config.working_dir, &covered).map_err(invalid)?;
+            let files = Files {
+                layers: &layers,
+                search: search.unwrap_or(DEFAULT_PATH),
+                working_dir: &config.working_dir,
+                covered: &covered,
+            };
+            files.check_program(&record.path).map_err(invalid)?;
         }
         let source = Source::Layers(layers);
         if let (Ok(passwd), Ok(group)) = (source.text("/etc/passwd"), source.text("/etc/group")) {
@@ -46,48 +52,90 @@ impl Preparer {
     }
 }
 
-/// The errors are those of a start. Nothing is known of the paths under `covered`.
-fn check_program(
-    layers: &Layers,
-    name: &str,
-    search: &str,
-    working_dir: &str,
-    covered: &[&str],
-) -> std::result::Result<(), String> {
-    let absolute = |path: &str| match path.starts_with('/') {
-        true => path.to_owned(),
-        false => format!("/{working_dir}/{path}"),
-    };
-    let is_absent = |path: &str| {
-        let path = absolute(path);
-        let Some(resolved) = resolve_missing(layers, &path) else {
-            return false;
-        };
-        !covered.iter().any(|mount| {
-            let mount = binds::clean(&format!("/{mount}"));
-            // A mount point may be reached by a link too. Only a missing path can be resolved.
-            let inside = resolve_missing(layers, &format!("{mount}/\n"));
-            let target = inside.as_deref().and_then(|inside| inside.strip_suffix("/\n"));
-            within(&binds::clean(&path), &mount) || target.is_some_and(|target| within(&resolved, target))
-        })
-    };
-    let in_directory = |dir: &str| format!("{}/{name}", if dir.is_empty() { "." } else { dir });
-    match name.contains('/') {
-        true if is_absent(name) => Err(format!("exec: {name:?}: stat {name}: no such file or directory")),
-        false if search.split(':').all(|dir| is_absent(&in_directory(dir))) => {
-            Err(format!("exec: {name:?}: executable file not found in $PATH"))
-        }
-        _ => Ok(()),
-    }
+/// The image's files as a container would find them. Nothing is known of the paths under `covered`.
+struct Files<'a> {
+    layers: &'a Layers,
+    search: &'a str,
+    working_dir: &'a str,
+    covered: &'a [&'a str],
 }
 
-/// Where the path leads by the image's links, if nothing is there.
-fn resolve_missing(layers: &Layers, path: &str) -> Option<String> {
-    let missing = layers.missing(path).ok()??;
-    let names = missing.parents.iter().map(|(name, _)| name).chain(&missing.names);
-    Some(names.fold(String::new(), |path, name| {
-        path + "/" + &String::from_utf8_lossy(name)
-    }))
+impl Files<'_> {
+    /// The errors begin as those of a start.
+    fn check_program(&self, name: &str) -> std::result::Result<(), String> {
+        let candidates = self.candidates(name);
+        if candidates.is_empty() {
+            return Err(match name.contains('/') {
+                true => format!("exec: {name:?}: stat {name}: no such file or directory"),
+                false => format!("exec: {name:?}: executable file not found in $PATH"),
+            });
+        }
+        let obstacles: Option<Vec<_>> = candidates.iter().map(|path| self.obstacle(path)).collect();
+        obstacles.map_or(Ok(()), |all| Err(format!("exec: {name:?}: {}", all[0])))
+    }
+
+    /// The paths at which the program may be.
+    fn candidates(&self, name: &str) -> Vec<String> {
+        let in_directory = |dir: &str| format!("{}/{name}", if dir.is_empty() { "." } else { dir });
+        let mut paths = match name.contains('/') {
+            true => vec![name.to_owned()],
+            false => self.search.split(':').map(in_directory).collect(),
+        };
+        paths.retain(|path| {
+            let path = self.own(path);
+            path.is_none_or(|path| !matches!(self.layers.missing(&path), Ok(Some(_))))
+        });
+        paths
+    }
+
+    /// Why the kernel cannot execute the file.
+    fn obstacle(&self, path: &str) -> Option<String> {
+        let head = self
+            .layers
+            .read(&self.own(path)?, executable::HEAD_BYTES)
+            .ok()??;
+        let missing = match executable::need(&head)? {
+            Need::Processor(other) => {
+                let error =
+                    format!("exec format error: it is a program for {other}, and the node has no emulator");
+                return (!executable::may_emulate()).then_some(error);
+            }
+            Need::Interpreter(path, _) if path.starts_with('/') && self.candidates(path).is_empty() => path,
+            Need::Interpreter("/usr/bin/env", name)
+                if !name.is_empty()
+                    && !name.contains(['-', '=', ' '])
+                    && self.candidates(name).is_empty() =>
+            {
+                name
+            }
+            Need::Interpreter(..) => return None,
+        };
+        Some(match missing.ends_with('\r') {
+            true => {
+                "no such file or directory: the script has Windows line endings; convert them to LF".into()
+            }
+            false => format!("no such file or directory: the image lacks its interpreter {missing:?}"),
+        })
+    }
+
+    /// The absolute path, unless a mount may cover it.
+    fn own(&self, path: &str) -> Option<String> {
+        let path = match path.starts_with('/') {
+            true => path.to_owned(),
+            false => format!("/{}/{path}", self.working_dir),
+        };
+        let resolved = self.layers.resolve(&path).ok()?;
+        let covers = |mount: &&str| {
+            let mount = binds::clean(&format!("/{mount}"));
+            // A mount point may be reached by a link too.
+            within(&binds::clean(&path), &mount)
+                || self
+                    .layers
+                    .resolve(&mount)
+                    .is_ok_and(|target| within(&resolved, &target))
+        };
+        (!self.covered.iter().any(covers)).then_some(path)
+    }
 }
 
 #[cfg(test)]
@@ -96,12 +144,22 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     #[test]
-    fn a_program_is_missing_only_if_no_mount_could_have_it() {
+    fn a_program_is_refused_only_if_no_mount_could_make_it_run() {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(root.path().join("usr/bin")).unwrap();
         std::fs::write(root.path().join("usr/bin/sh"), "").unwrap();
         symlink("usr/bin", root.path().join("bin")).unwrap();
         symlink("/data/app", root.path().join("usr/bin/linked")).unwrap();
+        for (name, text) in [
+            ("env", ""),
+            ("good", "#!/bin/sh\n"),
+            ("crlf", "#!/bin/sh\r\n"),
+            ("by-env", "#!/usr/bin/env sh\n"),
+            ("no-bash", "#!/usr/bin/env bash\n"),
+            ("in-opt", "#!/opt/python\n"),
+        ] {
+            std::fs::write(root.path().join("usr/bin").join(name), text).unwrap();
+        }
         let layers = Layers::open([root.path()]).unwrap();
         for (name, mount, passes) in [
             ("sh", "/other", true),
@@ -114,8 +172,22 @@ mod tests {
             ("linked", "/data", true),
             ("/usr/bin/tool", "/bin/tool", true),
             ("tool", "/usr/bin/", true),
+            ("good", "/other", true),
+            ("crlf", "/other", false),
+            ("crlf", "/usr/bin/crlf", true),
+            ("/usr/bin/crlf", "/bin/crlf", true),
+            ("by-env", "/other", true),
+            ("no-bash", "/other", false),
+            ("in-opt", "/other", false),
+            ("in-opt", "/opt", true),
         ] {
-            let checked = check_program(&layers, name, "/sbin:/bin", "/usr", &[mount]);
+            let files = Files {
+                layers: &layers,
+                search: "/sbin:/bin",
+                working_dir: "/usr",
+                covered: &[mount],
+            };
+            let checked = files.check_program(name);
             assert_eq!(checked.is_ok(), passes, "{name} with {mount}");
         }
     }
