@@ -7,20 +7,39 @@ use shoal_raft_objects::{NodeId, Service, ServiceImage, TaskSpec, image_key, ima
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
-/// Those of `images` (ids and names) that the current or the previous version of a service has.
+/// Those of `images` (ids and names) that a [version](versions) of a service has.
 pub fn needed_by_services(state: &State, images: &[String]) -> Vec<String> {
     let mut needed = Needed::default();
-    for (spec, image) in state.services().iter().flat_map(|service| versions(service)) {
+    for (spec, image) in state
+        .services()
+        .iter()
+        .flat_map(|service| versions(state, service))
+    {
         needed.add(spec, image);
     }
     needed.among(images)
 }
 
-/// The current version, and the one to which a rollback returns.
-pub(super) fn versions(service: &Service) -> impl Iterator<Item = (&TaskSpec, Option<&ServiceImage>)> {
+/// The current version, the one to which a rollback returns, and any that failed updates have left running.
+pub(super) fn versions<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = (&'a TaskSpec, Option<&'a ServiceImage>)> {
+    let mut seen = BTreeSet::from_iter(
+        service
+            .previous_spec_version
+            .into_iter()
+            .chain([service.spec_version]),
+    );
+    let older = state
+        .tasks_of_service(&service.id)
+        .filter(move |task| is_desired(task) && !is_over(task) && seen.insert(task.spec_version))
+        .map(|task| (&*task.spec, task.image.as_deref()));
     let previous = service.previous_spec.as_ref();
     let previous = previous.map(|spec| (&spec.task_template, service.previous_image.as_deref()));
-    std::iter::once((&service.spec.task_template, service.image.as_deref())).chain(previous)
+    std::iter::once((&service.spec.task_template, service.image.as_deref()))
+        .chain(previous)
+        .chain(older)
 }
 
 /// Those of `images` that a task on `node` is to run, now, after an update or after a promotion.

@@ -31,7 +31,7 @@ pub struct Need<'a> {
 pub fn needs(state: &State) -> BTreeMap<String, Need<'_>> {
     let mut needs = BTreeMap::<String, Need>::new();
     for service in state.services().iter() {
-        for (spec, image) in super::needed::versions(service) {
+        for (spec, image) in super::needed::versions(state, service) {
             for files in spec.mounts().filter_map(project_files::of_mount) {
                 let need = needs.entry(files.image_id()).or_default();
                 need.version = need.version.max(service.meta.version);
