@@ -102,6 +102,9 @@ pub struct Service {
     /// The last change of `spec` was a restart, whose failure must not bring back `previous_spec`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub restarted: bool,
+    /// Never stored. In a `Write::Spec`, the stored spec is dropped and this object's `previous_spec` stays. Needs `FeatureLevel::V8`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_previous: bool,
     /// Only while it is stopped. Needs `FeatureLevel::V8` on all managers, unless it changes only together with `stopped`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restoring: Option<Box<shoal_api_types::backup::RestoreHold>>,

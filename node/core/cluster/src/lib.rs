@@ -59,6 +59,7 @@ pub mod volumes;
 pub use decision::{Decision, PROPOSAL_BYTES_MAX, PROPOSAL_WRITES_MAX};
 pub use explain::{explain, explain_at, replicas};
 pub use memory::Memory;
+pub use orchestrator::update::keep_working_spec;
 pub use replacement::overlap::may_overlap;
 pub use step::step;
 pub use task::{is_desired, is_over, is_wanted, waits_for};

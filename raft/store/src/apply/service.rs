@@ -58,6 +58,9 @@ pub fn respecified(row: &mut Service, wanted: &Service, at: At) {
             (row.previous_spec, row.previous_spec_version, row.previous_image) = (None, None, None);
         }
         (row.spec, row.image) = (spec, image);
+    } else if wanted.keeps_previous {
+        row.previous_spec.clone_from(&wanted.previous_spec);
+        (row.spec, row.image) = (spec, image);
     } else {
         row.previous_spec_version = Some(row.spec_version);
         row.previous_spec = Some(std::mem::replace(&mut row.spec, spec));

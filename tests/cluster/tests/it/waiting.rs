@@ -148,6 +148,11 @@ fn impossible_updates_fail_beside_the_running_replica() {
         typed(host, "service inspect -f {{.UpdateStatus.State}} db"),
         "paused"
     );
+    // A second failure does not displace the version to return to.
+    let mut update = shoal("service update --mount-add src=data,dst=/part,volume-subpath=typo db");
+    assert!(!update.output().expect("shoal runs").status.success());
+    explained(host, "db: 1 running, 0 waiting");
+    explained(host, "starting container failed: cannot access path");
     run_ok(&mut shoal("service rollback db"));
     old.replace(typed(host, "ps -q"));
 

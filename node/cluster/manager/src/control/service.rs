@@ -15,7 +15,8 @@ use shoal_api_types::{Filters, Slice};
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::standby::layout;
 use shoal_node_core_cluster::{
-    allocator, closed_ports, defaults, explain_at, node_loss, secret_versions, validate, volumes,
+    allocator, closed_ports, defaults, explain_at, keep_working_spec, node_loss, secret_versions, validate,
+    volumes,
 };
 use shoal_node_core_ingress as ingress;
 use shoal_raft_consensus::State;
@@ -273,6 +274,7 @@ impl Control {
                         object: changed.into(),
                     });
                 }
+                keep_working_spec(&state, &service, &mut changed, self.manager.ledger.now().clock);
             }
             // The specs are exchanged here, under the same version check; the client's own copy may be older.
             "previous" => {

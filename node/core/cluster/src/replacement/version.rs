@@ -20,8 +20,10 @@ pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Ser
     let runs = last.status.state == TaskState::Running;
     let keeps = match status.state {
         UpdateState::Paused => true,
-        // The version that was to be rolled back may be one that crashes.
-        UpdateState::RollbackPaused => runs || was_stopped(last) || text::names_failed_start(&status.message),
+        // The version that was to be rolled back may be one that keeps crashing.
+        UpdateState::RollbackPaused => {
+            runs || was_stopped(last) || last.restarts == 0 || text::names_failed_start(&status.message)
+        }
         // An update that waits for dependencies has counted no slots, and `while_held` chooses its version.
         UpdateState::Updating => {
             let is_lost = is_on_lost_node(state, last) && (runs || last.status.node_fault);

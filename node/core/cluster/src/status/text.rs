@@ -9,6 +9,8 @@ use shoal_raft_objects::{Node, Task, TaskState};
 pub(crate) const NO_NODE: &str = "no suitable node";
 /// Docker's beginning of the error of a task whose container did not start. `node/cluster/tasks` writes it.
 const START_FAILED: &str = "starting container failed: ";
+/// Docker's cause of a stopped update. The task's id follows, and its error if its program never ran.
+pub(crate) const TASK_ENDED: &str = "failure or early termination of task";
 /// The causes of a stopped update that no task's error shows.
 pub(crate) const DEADLINE: &str = "the progress deadline";
 pub(crate) const CONSTRAINTS: &str = "constraints that no available node meets";
@@ -52,7 +54,8 @@ pub(crate) fn never_ran(task: &Task) -> bool {
 
 /// Whether an update has stopped for a task whose program never ran.
 pub(crate) fn names_failed_start(message: &str) -> bool {
-    message.contains(START_FAILED)
+    let task = message.split_once(TASK_ENDED);
+    task.is_some_and(|(_, task)| task.contains(": ")) || message.contains(FETCH)
 }
 
 /// Whether the error says nothing but this exit status.

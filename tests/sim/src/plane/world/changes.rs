@@ -114,7 +114,11 @@ impl World {
     /// A user's change of a service; a name that does not exist changes nothing.
     pub fn change(&mut self, name: &str, change: impl FnOnce(&mut Service)) {
         if let Some(mut service) = self.service(name) {
+            let stored = service.clone();
             change(&mut service);
+            if service.update_status == stored.update_status {
+                shoal_node_core_cluster::keep_working_spec(&self.state, &stored, &mut service, self.now);
+            }
             let version = service.meta.version;
             self.must(vec![Write::Spec {
                 object: Object::from(service),

@@ -12,6 +12,7 @@ mod operators;
 mod random;
 mod rebalance;
 mod remedies;
+mod repeated_updates;
 mod replacements;
 mod restarts;
 mod schedules;

@@ -112,6 +112,11 @@ fn a_replica_returns_to_its_version_if_a_rollback_cannot_start() {
     for second in ["env=A=1; run 20s; rollback web", "env=A=1 action=rollback"] {
         for limit in [5, 1] {
             let mut world = deploy(World::new(1, 1), "replicas=1");
+            // With an older manager, the first failed version becomes the previous one.
+            world.redescribe("n1", |node| {
+                node.manager = Some(Default::default());
+                node.description.set_feature_level(FeatureLevel::V7);
+            });
             let mut cluster = world.state.cluster().map(|known| Cluster::clone(known)).unwrap();
             cluster.spec.task_history_limit = limit;
             let (version, object) = (cluster.meta.version, cluster.into());

@@ -195,7 +195,8 @@ fn a_volume_dropped_from_a_spec_is_free_at_once() {
 
 #[test]
 fn a_rollback_waits_for_the_volumes_new_writer() {
-    for fault in ["image=broken", "cpus=999"] {
+    // After a pause, the replica would return to its volume by itself.
+    for fault in ["image=broken action=continue", "cpus=999"] {
         for mut world in with_and_without_records(1) {
             play(
                 &mut world,
@@ -236,7 +237,7 @@ fn a_second_writer_does_not_return_when_its_history_is_deleted() {
     let lines: [&str; 5] = [
         &format!("create a {STRICT}"),
         STOP_SERVING,
-        "update a volume=other image=broken",
+        "update a volume=other image=broken action=continue",
         &format!("create b {STRICT}"),
         "rollback a",
     ];

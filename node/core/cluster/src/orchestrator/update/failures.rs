@@ -3,6 +3,7 @@
 use super::policy::UpdatePolicy;
 use super::status::{self, Cause};
 use crate::orchestrator::Scene;
+use crate::orchestrator::slot::Slot;
 use crate::task::{is_on_lost_node, is_over, is_wanted, waits_for};
 use crate::{enforcer, node_loss, replacement};
 use shoal_raft_objects::{Service, StopReason, Task, TaskState};
@@ -42,6 +43,33 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
     }
     scene.draft.update_service(service);
     stops
+}
+
+/// Makes a resumed update watch the replicas that still fail with its version, and returns how many it did not yet count.
+/// Otherwise it would take them for done, and stop the next working one.
+pub(super) fn watch_again(
+    scene: &mut Scene<'_, '_>,
+    service: &Service,
+    slots: &[Slot],
+    monitor: Duration,
+) -> usize {
+    let works = |task: &Task| {
+        task.status.state == TaskState::Running && scene.now().since(task.meta.entered) > monitor
+    };
+    let failing: Vec<_> = slots
+        .iter()
+        .filter(|slot| slot.wanted().count() == 1)
+        .flat_map(Slot::wanted)
+        .filter(|task| !task.by_update && task.restarts > 0 && !works(task) && !scene.is_dirty(service, task))
+        .filter_map(|task| scene.draft.state().task(&task.id))
+        .map(|task| Task::clone(task))
+        .collect();
+    let count = failing.len();
+    for mut task in failing {
+        task.by_update = true;
+        scene.draft.update_task(task);
+    }
+    count
 }
 
 /// The deadline ends early for a replica that needs a task now. Once the update has stopped, it gets one of its own version.

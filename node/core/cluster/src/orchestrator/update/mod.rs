@@ -10,6 +10,7 @@ mod failures;
 mod fetches;
 mod policy;
 mod postponed;
+mod previous;
 mod status;
 
 pub(crate) use deadline::progress_deadline;
@@ -17,6 +18,7 @@ pub(crate) use failures::stops_on_failures;
 pub(crate) use fetches::awaited_fetch;
 pub(crate) use policy::UpdatePolicy;
 pub(crate) use postponed::postponement;
+pub use previous::keep_working_spec;
 pub(crate) use status::{is_paused, is_under_way};
 
 use super::slot::Slot;
@@ -42,6 +44,8 @@ struct Progress {
     unfinished: usize,
     /// A new task is within its monitor time.
     monitoring: bool,
+    /// A replica that has failed with the new version has not yet run for the monitor time.
+    retrying: bool,
     /// A new task that is past the progress deadline.
     overdue: Option<Arc<Task>>,
     wake_at: Option<Time>,
@@ -85,6 +89,13 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         return None;
     }
     let left = dirty.len() + progress.unfinished;
+    if !dirty.is_empty() && service.update_status.is_none() {
+        let retried = failures::watch_again(scene, service, slots, policy.monitor);
+        if retried > 0 {
+            status::begin(scene, service, (left + retried) as u64);
+            return Some(scene.now());
+        }
+    }
     // Each change by a user clears the status, also one that comes while the last slot is replaced.
     if !dirty.is_empty() || (left > 0 && (service.update_status.is_none() || is_under_way(service))) {
         status::begin(scene, service, left as u64);
@@ -103,7 +114,9 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
                     .wanted()
                     .any(|old| is_serving(old) && replacement::starts_first(state, old))
         };
-        postponement(state, service, slot).is_none() && (overlaps() || !fetches.delays(state, service, slot))
+        !(progress.retrying && slot.is_running())
+            && postponement(state, service, slot).is_none()
+            && (overlaps() || !fetches.delays(state, service, slot))
     });
     // A stalled node stops the update only after the others have had their turn.
     let overdue = fetches
@@ -193,6 +206,7 @@ impl Progress {
             return;
         }
         self.monitoring |= monitored;
+        self.retrying |= new.restarts > 0 && (!runs || monitored);
         self.unfinished += usize::from(!runs || (!proven && slot.wanted().count() > 1));
         if !runs || self.awaits(new.meta.entered.after(policy.delay), now) {
             self.busy_lanes += 1;

@@ -1,9 +1,9 @@
 //! A service's `UpdateStatus`: an update begins, then completes, pauses or is rolled back. Messages begin as Docker's do.
 
 use super::policy::FailureAction;
+use super::previous::makes_same_tasks;
 use crate::orchestrator::Scene;
-use crate::status::text::{self, CONSTRAINTS, DEADLINE, FETCH};
-use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
+use crate::status::text::{self, CONSTRAINTS, DEADLINE, FETCH, TASK_ENDED};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, ServiceSpec, TaskId, Time, UpdateStatus};
 use shoal_raft_store::State;
@@ -91,7 +91,7 @@ pub(super) fn stop(state: &State, service: &mut Service, action: FailureAction, 
             // Its replica runs the earlier version, so no replica's status shows the error.
             let unstarted = state.task(&id).filter(|task| text::never_ran(task));
             let error = unstarted.map_or_else(String::new, |task| format!(": {}", task.status.err));
-            format!("due to failure or early termination of task {id}{error}")
+            format!("due to {TASK_ENDED} {id}{error}")
         }
         Cause::Deadline(why) => format!("due to {DEADLINE}: {why}"),
         Cause::Fetch(why) => format!("due to {FETCH} on {why}"),
@@ -100,13 +100,7 @@ pub(super) fn stop(state: &State, service: &mut Service, action: FailureAction, 
     let obstacle =
         crate::volumes::rollback_obstacle(state, service).filter(|_| action == FailureAction::Rollback);
     let status = service.update_status.get_or_insert_default();
-    // After a scaling in mid-update the previous spec makes the failing tasks too.
-    let helps = |previous: &mut ServiceSpec| {
-        previous.task_template != service.spec.task_template
-            || previous.endpoint_spec != service.spec.endpoint_spec
-            || previous.labels.get(HTTP_PORT) != service.spec.labels.get(HTTP_PORT)
-            || previous.labels.contains_key(HTTP_HOST) != service.spec.labels.contains_key(HTTP_HOST)
-    };
+    let helps = |previous: &mut ServiceSpec| !makes_same_tasks(previous, &service.spec);
     if status.state == UpdateState::RollbackStarted {
         // A rollback is never rolled back.
         status.state = UpdateState::RollbackPaused;

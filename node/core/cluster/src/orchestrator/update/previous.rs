@@ -1,0 +1,46 @@
+//! The spec to which a rollback returns. A change that follows an unfinished update must not displace the one that worked.
+
+use super::policy::UpdatePolicy;
+use crate::orchestrator::is_dirty;
+use crate::replacement;
+use crate::task::is_wanted;
+use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{FeatureLevel, Service, ServiceSpec, Task, TaskState, Time};
+use shoal_raft_store::State;
+
+/// Marks `changed`, a user's change of `stored` other than a rollback, if the previous spec is to stay.
+pub fn keep_working_spec(state: &State, stored: &Service, changed: &mut Service, now: Time) {
+    let (Some(status), Some(previous)) = (&stored.update_status, &mut changed.previous_spec) else {
+        return;
+    };
+    let is_paused = status.state == UpdateState::Paused;
+    if !(is_paused || status.state == UpdateState::Updating)
+        || stored.restarted
+        || *previous == changed.spec
+        || !state.managers_support(FeatureLevel::V8)
+    {
+        return;
+    }
+    let is_outdated = |task: &&Task| is_dirty(stored, task, state.node(&task.node_id).map(|node| &**node));
+    let tasks = state.tasks_of_service(&stored.id).map(|task| &**task);
+    let (old, new): (Vec<_>, Vec<_>) = tasks.filter(|task| is_wanted(task)).partition(is_outdated);
+    let monitor = UpdatePolicy::of(stored).monitor;
+    let works =
+        |task: &&Task| task.status.state == TaskState::Running && now.since(task.meta.entered) > monitor;
+    let has_failed = !new.iter().any(works)
+        && ((is_paused && !stored.stopped) || new.iter().any(|task| replacement::is_stuck(state, task)));
+    let only_continues = makes_same_tasks(&stored.spec, &changed.spec) && !(is_paused && old.is_empty());
+    changed.keeps_previous = has_failed || only_continues;
+    // A rollback of the update does not undo the scaling that came meanwhile.
+    if only_continues && previous.mode == stored.spec.mode {
+        previous.mode.clone_from(&changed.spec.mode);
+    }
+}
+
+pub(super) fn makes_same_tasks(a: &ServiceSpec, b: &ServiceSpec) -> bool {
+    a.task_template == b.task_template
+        && a.endpoint_spec == b.endpoint_spec
+        && a.labels.get(HTTP_PORT) == b.labels.get(HTTP_PORT)
+        && a.labels.contains_key(HTTP_HOST) == b.labels.contains_key(HTTP_HOST)
+}
