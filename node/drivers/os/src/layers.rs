@@ -72,6 +72,15 @@ impl Layers {
         Ok(stat.map(|stat| stat.st_mode & 0o7777))
     }
 
+    /// The permissions and the owner of a regular file; `None` if there is none.
+    pub fn mode_and_owner(&self, path: &str) -> io::Result<Option<(u32, u32)>> {
+        let Entry::File(fd) = self.find(path)? else {
+            return Ok(None);
+        };
+        let stat = fstat(&fd)?;
+        Ok(Some((stat.st_mode & 0o7777, stat.st_uid)))
+    }
+
     /// What there would have to be made for something to be at this path; `None` if something is.
     pub fn missing(&self, path: &str) -> io::Result<Option<Missing>> {
         Ok(self.walk(path, &mut Vec::new())?.err())

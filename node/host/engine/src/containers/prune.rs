@@ -20,13 +20,14 @@ impl Containers {
             let excluded = filters.contains("label!") && filters.matches_labels("label!", label);
             let idle = matches!(view.phase(), Phase::Created | Phase::Exited | Phase::Dead);
             let old = until.is_none_or(|t| view.record.created < t);
-            // kubelet reads restart counts and earlier logs from exited containers.
-            if view.record.owner() == Owner::Kubelet
-                || !idle
-                || !old
-                || excluded
-                || !filters.matches_labels("label", label)
-            {
+            let is_needed = match view.record.owner() {
+                // It reads restart counts and earlier logs from exited containers.
+                Owner::Kubelet => true,
+                // A prepared task waits for its start.
+                Owner::Cluster => view.phase() == Phase::Created,
+                Owner::User => false,
+            };
+            if is_needed || !idle || !old || excluded || !filters.matches_labels("label", label) {
                 continue;
             }
             let size = self.images.usage(handle.id()).await.unwrap_or(0);

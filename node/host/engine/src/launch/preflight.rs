@@ -21,11 +21,18 @@ impl Preparer {
             return Ok(());
         };
         let (host, config) = (&record.host, &record.config);
+        let source = Source::Layers(layers);
+        let user = match (source.text("/etc/passwd"), source.text("/etc/group")) {
+            (Ok(passwd), Ok(group)) => {
+                Some(users::resolve(&config.user, &host.group_add, &passwd, &group).map_err(rejected)?)
+            }
+            _ => None,
+        };
         // Devices and other runtimes may bring programs of their own.
         let is_plain = host.resources.devices.is_empty()
             && host.resources.device_requests.is_empty()
             && matches!(runtimes::find(&self.settings.get(), &host.runtime), Ok(None));
-        if is_plain {
+        if is_plain && let Source::Layers(layers) = &source {
             let mounts = record.mounts.iter().map(|mount| mount.point.destination.as_str());
             let covered: Vec<&str> = mounts
                 .chain(supplied.iter().map(String::as_str))
@@ -37,16 +44,14 @@ impl Preparer {
                 .rev()
                 .find_map(|variable| variable.strip_prefix("PATH="));
             let files = Files {
-                layers: &layers,
+                layers,
+                // A runtime may still have its capabilities when it executes the program. An init process has none.
+                is_unprivileged: host.init == Some(true) && user.is_some_and(|user| user.uid != 0),
                 search: search.unwrap_or(DEFAULT_PATH),
                 working_dir: &config.working_dir,
                 covered: &covered,
             };
             files.check_program(&record.path).map_err(invalid)?;
-        }
-        let source = Source::Layers(layers);
-        if let (Ok(passwd), Ok(group)) = (source.text("/etc/passwd"), source.text("/etc/group")) {
-            users::resolve(&config.user, &host.group_add, &passwd, &group).map_err(rejected)?;
         }
         Ok(())
     }
@@ -55,6 +60,7 @@ impl Preparer {
 /// The image's files as a container would find them. Nothing is known of the paths under `covered`.
 struct Files<'a> {
     layers: &'a Layers,
+    is_unprivileged: bool,
     search: &'a str,
     working_dir: &'a str,
     covered: &'a [&'a str],
@@ -90,10 +96,19 @@ impl Files<'_> {
 
     /// Why the kernel cannot execute the file.
     fn obstacle(&self, path: &str) -> Option<String> {
-        let head = self
-            .layers
-            .read(&self.own(path)?, executable::HEAD_BYTES)
-            .ok()??;
+        let path = self.own(path)?;
+        let (mode, owner) = self.layers.mode_and_owner(&path).ok()??;
+        let bits = if self.is_unprivileged && owner == 0 {
+            0o011
+        } else {
+            0o111
+        };
+        if mode & bits == 0 {
+            return Some(format!(
+                "permission denied: its mode in the image is {mode:o}; make it executable with `chmod a+rx`"
+            ));
+        }
+        let head = self.layers.read(&path, executable::HEAD_BYTES).ok()??;
         let missing = match executable::need(&head)? {
             Need::Processor(other) => {
                 let error =
@@ -141,16 +156,16 @@ impl Files<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{PermissionsExt, symlink};
 
     #[test]
     fn a_program_is_refused_only_if_no_mount_could_make_it_run() {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(root.path().join("usr/bin")).unwrap();
-        std::fs::write(root.path().join("usr/bin/sh"), "").unwrap();
         symlink("usr/bin", root.path().join("bin")).unwrap();
         symlink("/data/app", root.path().join("usr/bin/linked")).unwrap();
         for (name, text) in [
+            ("sh", ""),
             ("env", ""),
             ("good", "#!/bin/sh\n"),
             ("crlf", "#!/bin/sh\r\n"),
@@ -158,8 +173,11 @@ mod tests {
             ("no-bash", "#!/usr/bin/env bash\n"),
             ("in-opt", "#!/opt/python\n"),
         ] {
-            std::fs::write(root.path().join("usr/bin").join(name), text).unwrap();
+            let path = root.path().join("usr/bin").join(name);
+            std::fs::write(&path, text).unwrap();
+            std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
         }
+        std::fs::write(root.path().join("usr/bin/plain"), "#!/bin/sh\n").unwrap();
         let layers = Layers::open([root.path()]).unwrap();
         for (name, mount, passes) in [
             ("sh", "/other", true),
@@ -176,6 +194,8 @@ mod tests {
             ("crlf", "/other", false),
             ("crlf", "/usr/bin/crlf", true),
             ("/usr/bin/crlf", "/bin/crlf", true),
+            ("plain", "/other", false),
+            ("plain", "/usr/bin/plain", true),
             ("by-env", "/other", true),
             ("no-bash", "/other", false),
             ("in-opt", "/other", false),
@@ -183,6 +203,7 @@ mod tests {
         ] {
             let files = Files {
                 layers: &layers,
+                is_unprivileged: true,
                 search: "/sbin:/bin",
                 working_dir: "/usr",
                 covered: &[mount],
