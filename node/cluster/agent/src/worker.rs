@@ -7,7 +7,7 @@ use crate::runner::{Runner, Shared, Wanted};
 use crate::saved_tasks::SavedTasks;
 use parking_lot::Mutex;
 use shoal_node_core_host::task::local_restart::Attempts;
-use shoal_raft_objects::{Config, Secret, Task, TaskId, TaskState, TaskStatus};
+use shoal_raft_objects::{Config, Secret, StopReason, Task, TaskId, TaskState, TaskStatus};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,15 @@ pub(crate) const SAVE_RETRY: Duration = Duration::from_secs(1);
 
 /// Pause before another attempt to remove a plugin that is in use.
 const PLUGIN_RETRY: Duration = Duration::from_secs(5);
+
+/// What a node can tell of the task that a prepared one is to replace.
+pub(crate) enum Switch {
+    /// It has not ended, or is still wanted.
+    NotDue,
+    /// An update has stopped it here, with this status.
+    Due(Box<TaskStatus>),
+    Elsewhere,
+}
 
 /// One change of what is assigned.
 pub(crate) enum Change {
@@ -219,6 +228,29 @@ impl Worker {
             let status = is_predecessor.then(|| entry.status.lock().clone());
             status.filter(|status| status.state.is_terminal())
         })
+    }
+
+    /// The state of the replica's switch to `task`, which is prepared and held back.
+    pub fn switch(&self, task: &Task) -> Switch {
+        let mut switch = Switch::Elsewhere;
+        for entry in self.tables.lock().entries.values() {
+            let other = entry.wanted.borrow().task.clone();
+            if (&other.service_id, other.slot) != (&task.service_id, task.slot) || other.id == task.id {
+                continue;
+            }
+            let status = entry.status.lock().clone();
+            if other.desired <= TaskState::Running || !status.state.is_terminal() {
+                return Switch::NotDue;
+            }
+            if other.stop_reason == Some(StopReason::Updated)
+                && other.meta.touched >= task.meta.version
+                && other.status.state >= TaskState::Running
+                && status.container.is_some()
+            {
+                switch = Switch::Due(Box::new(status));
+            }
+        }
+        switch
     }
 
     /// Every task that this node has a runner for.

@@ -4,11 +4,13 @@
 //! revoked in the next session, and its successor waits until it has stopped.
 //!
 //! A successor that only waits for its restart delay is started by the same rules, in the place of the task that ended.
+//! So is one for which an update has stopped its predecessor.
 
 use super::{Failure, Interruption, Runner, Wanted};
 use crate::executor::{Started, TaskError};
 use crate::isolation::{Confirmation, Waiting};
 use crate::orders::uptime;
+use crate::worker::Switch;
 use shoal_node_core_host::task::local_restart::Obstacle;
 use shoal_node_core_host::taskstep::{Act, Report, STARTED};
 use shoal_raft_objects::{Task, TaskState, TaskStatus};
@@ -25,26 +27,39 @@ impl Runner {
         let (task, status) = (&wanted.task, self.status.lock().clone());
         let has_ended = status.state.is_terminal();
         let is_held = wanted.desired() == TaskState::Ready;
-        let is_delayed = is_held && status.state == TaskState::Ready && task.start_after.is_some();
+        let is_prepared = is_held && status.state == TaskState::Ready;
+        let is_delayed = is_prepared && task.start_after.is_some();
         let ended = is_delayed.then(|| self.worker.ended_predecessor(task)).flatten();
         let status = ended.unwrap_or(status);
         let stands = status.state.is_terminal() && wanted.desired() <= TaskState::Running;
         if stands && has_ended {
             self.shared.networks.set_down(&task.id, true);
         }
-        let Some(delay) = self.attempts.delay(task, &status, uptime()).filter(|_| stands) else {
-            return self.wanted.changed().await.map_err(|_| Interruption::Over);
-        };
+        let delay = self.attempts.delay(task, &status, uptime()).filter(|_| stands);
+        let may_switch =
+            is_prepared && !is_delayed && task.move_id.is_empty() && task.job_iteration.is_none();
         let mut changes = self.wanted.clone();
+        let turn = async {
+            match delay {
+                Some(delay) => {
+                    self.await_turn(wanted, self.obstacle(wanted, &status), delay)
+                        .await
+                }
+                None if may_switch && task.spec.container_spec.is_some() => self.await_switch(wanted).await,
+                None => std::future::pending().await,
+            }
+        };
         let confirmation = tokio::select! {
             biased;
             changed = changes.changed() => return changed.map_err(|_| Interruption::Over),
-            confirmation = self.await_turn(wanted, &status, delay) => confirmation,
+            confirmation = turn => confirmation,
         };
         tracing::info!(task = %task.id, "restarting a task's container without the managers");
         self.shared.networks.set_down(&task.id, true);
         self.shared.networks.set_early(&task.id, is_held);
-        self.attempts.record(task, &status, uptime());
+        if delay.is_some() {
+            self.attempts.record(task, &status, uptime());
+        }
         let result = match self.restart(wanted).await {
             Ok(started) => {
                 self.was_continuous = true;
@@ -80,14 +95,35 @@ impl Runner {
         Ok(())
     }
 
+    fn obstacle(&self, wanted: &Wanted, ended: &TaskStatus) -> Option<Obstacle> {
+        let (task, files) = (&wanted.task, &wanted.secrets_and_configs);
+        Obstacle::of(task, ended, &files.secrets, &files.configs, self.was_continuous)
+    }
+
+    async fn await_switch(&self, wanted: &Wanted) -> Option<Confirmation> {
+        loop {
+            sleep(POLL).await;
+            if !self.shared.isolation.is_isolated() {
+                continue;
+            }
+            let obstacle = match self.worker.switch(&wanted.task) {
+                Switch::NotDue => continue,
+                Switch::Due(ended) => self.obstacle(wanted, &ended),
+                Switch::Elsewhere => self
+                    .obstacle(wanted, &wanted.task.status)
+                    .or(Some(Obstacle::Predecessor)),
+            };
+            return self.await_turn(wanted, obstacle, Duration::ZERO).await;
+        }
+    }
+
     async fn await_turn(
         &self,
         wanted: &Wanted,
-        status: &TaskStatus,
+        obstacle: Option<Obstacle>,
         delay: Duration,
     ) -> Option<Confirmation> {
-        let (task, files, isolation) = (&wanted.task, &wanted.secrets_and_configs, &self.shared.isolation);
-        let obstacle = Obstacle::of(task, status, &files.secrets, &files.configs, self.was_continuous);
+        let (task, isolation) = (&wanted.task, &self.shared.isolation);
         if obstacle.is_none() {
             sleep(delay).await;
         }
@@ -97,7 +133,9 @@ impl Runner {
             let mut why = None;
             if isolation.is_isolated() {
                 why = match &obstacle {
-                    None | Some(Obstacle::Unconfirmed) => self.disconnection(task).await,
+                    None | Some(Obstacle::Unconfirmed | Obstacle::Predecessor) => {
+                        self.disconnection(task).await
+                    }
                     Some(other) => Some(other.describe(task)),
                 };
                 if why.is_none() && obstacle.is_none() && self.shared.executor.can_restart(task).await {

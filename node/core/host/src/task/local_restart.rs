@@ -70,6 +70,8 @@ pub enum Obstacle {
     File(String),
     /// A second instance could do harm, so a user has to decide.
     Unconfirmed,
+    /// It is prepared to replace a task on another node, which may not have stopped. A user has to decide.
+    Predecessor,
 }
 
 impl Obstacle {
@@ -108,6 +110,10 @@ impl Obstacle {
             Self::File(name) => format!("it needs {name}, which only managers store"),
             Self::Unconfirmed => format!(
                 "another node may have taken over its data or address; fix: if none has, run `shoal swarm start-replicas {}` on this node",
+                task.service.name
+            ),
+            Self::Predecessor => format!(
+                "the task that it replaces may still run on another node; fix: if that has stopped, run `shoal swarm start-replicas {}` on this node",
                 task.service.name
             ),
         };

@@ -153,6 +153,37 @@ fn a_node_starts_a_successor_that_waits_for_its_restart_delay() {
     );
 }
 
+#[test]
+#[ignore = "waits for several timeouts"]
+fn a_node_finishes_a_switch_despite_a_prune_and_the_loss_of_the_managers() {
+    let mut c = Cluster::form(1, 1);
+    // As a container's first process, `sleep` ignores this signal.
+    let options =
+        "--stop-signal TERM --stop-grace-period 8s --restart-condition none --mount src=data,dst=/data";
+    servers(&c, "db", 1, &words(&format!("{ON_SECOND} -p 8080:80 {options}")));
+    let old = running(&c.hosts[1], "db");
+    ok(&c.hosts[0], "service update -d --env-add A=1 db");
+    eventually("the old task is told to stop", LIMIT, || {
+        let events = ok(&c.hosts[1], "events --since 1 --until 0s -f event=kill");
+        events.contains(&old[0]).then_some(())
+    });
+    c.hosts[0].crash();
+    let host = &c.hosts[1];
+    ok(host, "container prune -f");
+    let new = eventually("the successor runs", LIMIT, || {
+        Some(running(host, "db")).filter(|now| !now.is_empty() && *now != old)
+    });
+    assert_eq!(new.len(), 1);
+    eventually("it responds", LIMIT, || ask(host, &host.address, 8080));
+
+    c.hosts[0].start();
+    eventually("the update completes", LIMIT, || {
+        let state = c.hosts[0].api("GET", "/services/db", None);
+        state.text().contains("update completed").then_some(())
+    });
+    assert_eq!(running(&c.hosts[1], "db"), new);
+}
+
 /// The remaining manager accepts the report of the crash, and commits it when the quorum returns.
 #[test]
 #[ignore = "waits for several timeouts"]
