@@ -203,7 +203,12 @@ impl Visible {
             .into_iter()
             .filter_map(|id| view.service(id))
             .filter(|service| service.networks().any(|id| self.networks.contains(&id)))
-            .filter_map(|service| Some((service.id.clone(), target_ports::choose(view, service)?)))
+            .filter_map(|service| {
+                Some((
+                    service.id.clone(),
+                    target_ports::choose(view, service, &self.node)?,
+                ))
+            })
             .collect()
     }
 

@@ -2,9 +2,12 @@
 //!
 //! A node has one target port for all tasks behind a published port. During an update that changes it, the version with the
 //! most running tasks therefore gets all requests, and the other tasks are only a fallback.
+//!
+//! A port that an update moves from the routing mesh to host mode stays open for the old tasks, except where a new one needs it.
 
-use crate::task::is_desired;
-use shoal_raft_objects::{PortConfig, Service, Task, TaskState};
+use crate::task::{is_desired, is_over};
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{NodeId, PortConfig, Service, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
 
@@ -20,9 +23,49 @@ pub(crate) fn conflicts(task: &Task, ports: &[PortConfig]) -> bool {
     task.ports != ports && ports.iter().any(|port| target(task, port) != port.target_port)
 }
 
-/// Returns the published ports with the targets of the version that serves, or `None` if no running task conflicts with the
-/// service's own.
-pub(crate) fn choose(view: &State, service: &Service) -> Option<Vec<PortConfig>> {
+/// Whether an unfinished update moves a port from the routing mesh to host mode.
+pub(crate) fn leaves_mesh(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    let before = service.previous_spec.iter().flat_map(|spec| &spec.endpoint_spec);
+    !matches!(
+        state,
+        Some(UpdateState::Completed | UpdateState::RollbackCompleted)
+    ) && before
+        .flat_map(|endpoint| &endpoint.ports)
+        .any(|port| port.publish_mode != "host" && binds(&service.endpoint.ports, port))
+}
+
+/// Whether one of `ports` has the number of `port` in host mode.
+fn binds(ports: &[PortConfig], port: &PortConfig) -> bool {
+    ports.iter().any(|own| {
+        own.publish_mode == "host"
+            && own.published_port == port.published_port
+            && (own.protocol == port.protocol || port.protocol.is_empty())
+    })
+}
+
+/// The ports that `node` opens for the service, or `None` if they are the [`published`] ones.
+pub(crate) fn choose(view: &State, service: &Service, node: &NodeId) -> Option<Vec<PortConfig>> {
+    let chosen = by_version(view, service);
+    if !leaves_mesh(service) {
+        return chosen;
+    }
+    let tasks = || view.tasks_of_service(&service.id).filter(|task| is_desired(task));
+    let is_needed =
+        |port| tasks().any(|new| new.node_id == *node && !is_over(new) && binds(&new.ports, port));
+    let old = tasks().filter(|task| task.status.state == TaskState::Running);
+    let kept: BTreeMap<_, _> = old
+        .flat_map(|task| &task.ports)
+        .filter(|port| port.publish_mode == "ingress" && binds(&service.endpoint.ports, port))
+        .map(|port| ((&port.protocol, port.published_port), port))
+        .collect();
+    let mut ports = chosen.unwrap_or_else(|| published(service).cloned().collect());
+    ports.extend(kept.into_values().filter(|port| !is_needed(*port)).cloned());
+    Some(ports)
+}
+
+/// The published ports with the targets of the version that serves, or `None` if no running task conflicts with the service's own.
+fn by_version(view: &State, service: &Service) -> Option<Vec<PortConfig>> {
     published(service).next()?;
     let running = || {
         let tasks = view.tasks_of_service(&service.id);

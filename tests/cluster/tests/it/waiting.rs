@@ -1,5 +1,6 @@
 //! Tasks that wait, for their volume's node or for any node, and what the user is told.
 
+use crate::mesh::{SHORT_GRACE, ask, resolve, servers};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, binary, eventually, run_ok};
 use std::io::{BufRead, BufReader};
@@ -122,6 +123,7 @@ fn impossible_updates_fail_beside_the_running_replica() {
     );
     fails("--user typo", "unable to find user typo");
     fails("--entrypoint typo", "executable file not found");
+    fails("--init --entrypoint /etc/passwd", "make it executable");
     fails("--sysctl-add net.core.somaxcon=1024", "kernel does not have it");
     fails(
         "--mount-add type=bind,src=/etc,dst=/bin/sleep,ro",
@@ -185,6 +187,38 @@ fn a_successor_takes_the_ports_of_its_own_service() {
         run_ok(&mut c.hosts[0].shoal_command(&words.split(' ').collect::<Vec<_>>()));
     }
     assert!(typed(&c.hosts[0], "ps").contains(":8080->80/tcp"));
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_failed_update_keeps_the_alias_and_the_port_of_the_running_task() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    typed(host, "network create -d overlay back");
+    let options = ["--publish=8080:80", "--network=name=back,alias=old", SHORT_GRACE];
+    servers(&c, "db", 1, &options);
+    let address = eventually("the alias resolves", SOON, || {
+        Some(resolve(host, "db", "old")).filter(|found| !found.is_empty())
+    });
+    let update = |change: &str| {
+        let words = format!("service update --update-monitor 1s {change} db");
+        let mut command = host.shoal_command(&words.split_whitespace().collect::<Vec<_>>());
+        command.output().expect("shoal runs").status.success()
+    };
+    assert!(!update(
+        "--publish-rm 80 --publish-add mode=host,published=8080,target=80 \
+         --network-rm back --network-add name=back,alias=new --user typo"
+    ));
+    eventually("the port responds", SOON, || ask(host, &host.address, 8080));
+    assert_eq!(resolve(host, "db", "old"), address);
+
+    assert!(update("--user 0"));
+    eventually("the host port responds", SOON, || ask(host, &host.address, 8080));
+    assert!(resolve(host, "db", "old").is_empty());
+    eventually("the service leaves the routing mesh", SOON, || {
+        let service = host.api("GET", "/services/db", None).json();
+        (service["Endpoint"]["VirtualIPs"].as_array()?.len() == 1).then_some(())
+    });
 }
 
 #[test]

@@ -89,8 +89,11 @@ fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint
             Err(error) => endpoint.err = error.to_string(),
         }
     }
+    // The routing mesh still serves the old tasks.
+    let kept = ingress(state).filter(|_| crate::target_ports::leaves_mesh(service));
+    let is_kept = |vip: &VirtualIp| kept.is_some_and(|network| network.id == vip.network);
     if wanted.mode == "dnsrr" {
-        endpoint.virtual_ips.clear();
+        endpoint.virtual_ips.retain(is_kept);
         return endpoint;
     }
     match networks(state, service) {
@@ -102,7 +105,7 @@ fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint
                     .iter()
                     .any(|(n, _)| n.id == vip.network && renumber::is_valid(n, vip.address))
             };
-            endpoint.virtual_ips.retain(has);
+            endpoint.virtual_ips.retain(|vip| has(vip) || is_kept(vip));
             for (network, _) in &networks {
                 if endpoint
                     .virtual_ips

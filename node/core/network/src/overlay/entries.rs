@@ -258,6 +258,7 @@ impl Entries {
             .iter()
             .flat_map(|s| s.virtual_ips.iter().map(move |vip| (&vip.network, (s, vip))))
             .collect();
+        let mut virtual_addresses = BTreeMap::new();
         for (service, vip) in vips.into_values() {
             let network = known.network(&vip.network);
             let addresses = both(vip.address, network.and_then(|n| n.six(vip.address)));
@@ -266,6 +267,7 @@ impl Entries {
             for alias in aliases.flat_map(|(_, aliases)| aliases) {
                 add(&vip.network, alias, &addresses);
             }
+            virtual_addresses.insert(&vip.network, addresses);
         }
         let live = tasks.iter().filter(|task| task.live);
         let live_hostnames: BTreeSet<&str> = live.map(|task| task.hostname.as_str()).collect();
@@ -308,15 +310,10 @@ impl Entries {
             for name in std::iter::once(&service.name).chain(&attachment.aliases) {
                 add(&attachment.network, &format!("tasks.{name}"), &addresses);
             }
-            if !service
-                .virtual_ips
-                .iter()
-                .any(|v| v.network == attachment.network)
-            {
-                add(&attachment.network, &service.name, &addresses);
-                for alias in &attachment.aliases {
-                    add(&attachment.network, alias, &addresses);
-                }
+            // An alias or a network that an update removes keeps its names while a task has it.
+            let addresses = virtual_addresses.get(&attachment.network).unwrap_or(&addresses);
+            for name in std::iter::once(&service.name).chain(&attachment.aliases) {
+                add(&attachment.network, name, addresses);
             }
         }
     }
