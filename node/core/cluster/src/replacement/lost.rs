@@ -57,6 +57,19 @@ fn needs_spare(state: &State, service: &Service, task: &Task) -> bool {
     reachable(state, service).next().is_none() && overlap::allows_second(state, service, task)
 }
 
+/// Whether the successor of `old` cannot start before the node of `old` returns or its delay ends.
+pub(super) fn delays_successor(state: &State, old: &Task) -> bool {
+    let is_served =
+        |service: &Arc<Service>| reachable(state, service).any(|task| task.id != old.id && is_serving(task));
+    match node_loss::delay(state, old) {
+        None => false,
+        Some(Delay::Hold(_)) => {
+            !overlap::may_run_beside(state, old) || state.service(&old.service_id).is_some_and(is_served)
+        }
+        Some(_) => true,
+    }
+}
+
 /// Handles a wanted task that is out of reach. Returns false if its replica waits for it.
 pub(crate) fn set_aside(draft: &mut Draft<'_>, service: &Service, task: &Task) -> bool {
     let state = draft.state();
@@ -168,7 +181,7 @@ fn judge_spare(
     }
     let serves = others.iter().any(|other| has_taken_over(state, other));
     let is_needed = || {
-        (is_isolated || !node.is_in_service())
+        (is_isolated || !node.is_in_service() || task.status.state < TaskState::Running)
             && reachable(state, service).all(|other| other.slot == task.slot)
     };
     let confirmed_at = confirmation_time(state, node);
@@ -186,6 +199,8 @@ fn reachable<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item =
     state.tasks_of_service(&service.id).filter(|task| {
         is_wanted(task)
             && (!is_assigned(task) || state.node(&task.node_id).is_some_and(|node| node.is_in_service()))
+            // A node that is down cannot report that it is ready.
+            && (is_serving(task) || !is_on_lost_node(state, task))
             && !is_isolated(state, task)
             && predecessor(state, task).is_none()
     })
@@ -214,7 +229,9 @@ fn replacements<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'
     replica_tasks(state, task).filter(|other| {
         let is_pair =
             other.node_id == task.node_id && occupies(other) && other.spec_version != task.spec_version;
-        is_wanted(other) && other.job_iteration == task.job_iteration && !is_pair
+        // Removing a predecessor that has ended would lose the record of where its data is.
+        let has_preceded = is_over(other) && by_age(other, task).is_lt();
+        is_wanted(other) && other.job_iteration == task.job_iteration && !is_pair && !has_preceded
     })
 }
 

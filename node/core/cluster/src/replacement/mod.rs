@@ -115,6 +115,7 @@ pub(crate) fn withdraw(draft: &mut Draft<'_>, new: &Task, reason: StopReason) {
 fn is_due(state: &State, old: &Task, new: &Task) -> bool {
     match new.status.state {
         _ if !is_serving(old) => is_prepared(state, new),
+        _ if lost::delays_successor(state, old) => false,
         TaskState::New => !starts_first(state, old) && allocator::needs_addresses_of(state, new, old),
         TaskState::Pending => fit::swaps_places(state, old, new),
         _ => is_prepared(state, new) && is_staged(state, new),

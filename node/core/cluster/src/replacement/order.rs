@@ -2,7 +2,7 @@
 
 use super::{is_staged, lost, outgoing, overlap};
 use crate::lease;
-use crate::node_loss::{self, relatives};
+use crate::node_loss::relatives;
 use crate::orchestrator::nanos;
 use crate::task::{is_desired, is_on_lost_node, is_wanted, occupies};
 use shoal_raft_objects::{FeatureLevel, Node, StopReason, Task, TaskState, Time};
@@ -16,7 +16,7 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 /// Tasks that still run (or may) where `new` is to take their place.
 fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a Arc<Task>> {
     let is_awaited = |old: &Task| match is_on_lost_node(state, old) {
-        true => node_loss::delay(state, old).is_some(),
+        true => lost::delays_successor(state, old),
         // It has not started, and a node with a hung disk may never report its end.
         false
             if old.stop_reason == Some(StopReason::NodeCondition)

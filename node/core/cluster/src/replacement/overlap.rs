@@ -46,13 +46,22 @@ pub(super) fn allows_second(state: &State, service: &Service, task: &Task) -> bo
 
 /// Whether `old` is on a hung disk, where its stop may never end, and its successor may run beside it.
 pub(super) fn overlaps_on_hung_disk(state: &State, old: &Task) -> bool {
-    state.node(&old.node_id).is_some_and(|node| disk::is_hung(node))
-        // The service no longer speaks for a task that is stopping, or has an earlier spec.
-        && !old.status.container.as_ref().is_some_and(|container| container.writes_volume)
+    state.node(&old.node_id).is_some_and(|node| disk::is_hung(node)) && may_run_beside(state, old)
+}
+
+/// Whether a successor may start unasked while `old` may still run.
+pub(super) fn may_run_beside(state: &State, old: &Task) -> bool {
+    // The service no longer speaks for a task that is stopping, or has an earlier spec.
+    !old.status
+        .container
+        .as_ref()
+        .is_some_and(|container| container.writes_volume)
         && old.lease.is_none()
         && !has_fixed(&old.spec)
         && !volumes::is_exclusive(state, old)
-        && state.service(&old.service_id).is_some_and(|service| allows_second(state, service, old))
+        && state
+            .service(&old.service_id)
+            .is_some_and(|service| allows_second(state, service, old))
 }
 
 /// Why the leader may not start a second task of a replica unasked.

@@ -2,6 +2,7 @@
 
 use super::node_loss::{cluster, containers, hold, play, spread};
 use super::random::service;
+use shoal_node_core_cluster::is_desired;
 use shoal_raft_objects::HoldReason;
 use shoal_tests_sim::plane::world::World;
 
@@ -38,6 +39,36 @@ fn a_spare_gives_way_to_an_original_that_still_runs() {
     assert_eq!(containers(&world).len(), 3);
     play(&mut world, "mend n4; mend n5; run 10s");
     assert_eq!(containers(&world), before);
+}
+
+#[test]
+fn a_daemon_that_hangs_during_an_update_keeps_no_stateless_service_down() {
+    for steps in [
+        "silence n4; silence n5; update web env=A=1",
+        "update web env=A=1; run 1s; silence n4; silence n5",
+    ] {
+        let mut world = on_workers("image=lingering");
+        let before = containers(&world);
+        play(&mut world, &format!("{steps}; run 20s"));
+        assert_eq!(containers(&world).difference(&before).count(), 1, "{steps}");
+    }
+}
+
+#[test]
+fn a_task_that_is_starting_on_a_silent_node_gets_a_spare() {
+    let mut world = on_workers("image=unhealthy");
+    play(&mut world, "silence n4; silence n5; run 20s");
+    let tasks = world.state.tasks();
+    assert_eq!(tasks.iter().filter(|task| is_desired(task)).count(), 2);
+    assert_eq!(tasks.iter().count(), 2);
+}
+
+#[test]
+fn a_task_that_must_not_overlap_serves_until_its_successor_can_start() {
+    let mut world = on_workers("shoal.node-loss=wait");
+    let before = containers(&world);
+    play(&mut world, "silence n4; silence n5; update web env=A=1; run 20s");
+    assert!(before.iter().all(|id| is_desired(world.state.task(id).unwrap())));
 }
 
 #[test]
