@@ -82,9 +82,14 @@ fn history(c: &Cluster, name: &str) -> Vec<[String; 3]> {
     for host in &c.hosts {
         for container in ok(host, &format!("ps -a -f name={name} --format {{{{.Names}}}}")).lines() {
             let slot = container.split('.').nth(1).expect(container);
+            let mut last = String::new();
             for line in ok(host, &format!("logs -t {container}")).lines() {
                 let (time, text) = line.split_once(' ').expect(line);
-                lines.push([time, slot, text].map(str::to_owned));
+                // A daemon that restarts during a stop repeats the signal.
+                if text != "down old" || last != text {
+                    lines.push([time, slot, text].map(str::to_owned));
+                }
+                last = text.to_owned();
             }
         }
     }

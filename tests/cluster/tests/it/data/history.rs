@@ -205,7 +205,7 @@ fn a_damaged_repository_is_noticed_and_repaired() {
     shoal(
         &host,
         "data restore web",
-        0,
+        1,
         &["Restored web, except", "/anonymous (web)"],
     );
     // The check that follows a backup reads no data, so only a restore finds this.

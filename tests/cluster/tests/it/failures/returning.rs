@@ -141,8 +141,8 @@ fn lost_tasks_keep_their_version_in_a_paused_update() {
     let state = "service inspect -f {{with.UpdateStatus}}{{.State}}{{end}} web";
     await_output(&c, state, "paused");
     c.hosts[1].crash();
-    eventually("two replicas run on the manager", LIMIT, || {
-        (c.spread(0, "web").get("host1") == Some(&2)).then_some(())
+    eventually("all replicas run on the manager", LIMIT, || {
+        (c.spread(0, "web").get("host1") == Some(&3)).then_some(())
     });
 }
 
