@@ -34,7 +34,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
     for node in nodes.iter() {
         if takes_new_task(service, node) && !occupied.contains(&node.id) && !scene.draft.is_full() {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
-            if let Some(earlier) = version::of_replica(scene.draft.state(), service, &new) {
+            if let Some(earlier) = version::on_entering_node(scene.draft.state(), service, &new) {
                 new = task::new(&earlier, 0, node.id.clone(), scene.wall(), scene.ids);
             }
             order::hold_back(scene.draft.state(), &mut new);

@@ -6,7 +6,7 @@ use crate::moves::Reserved;
 use crate::replacement::{Cause, order, retire, version};
 use crate::step::earliest;
 use crate::task::{self};
-use shoal_raft_objects::{NodeId, Service, TaskState, Time};
+use shoal_raft_objects::{NodeId, Service, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,8 +60,13 @@ fn keep(state: &State, slots: Vec<Slot>, service: &Service, replicas: u64) -> (V
     if counted.len() <= replicas {
         return (counted, Vec::new());
     }
-    let is_idle =
-        |slot: &Slot| !slot.is_running() || slot.wanted().all(|task| task::is_on_lost_node(state, task));
+    let is_old = |task: &Task| super::is_dirty(service, task, state.node(&task.node_id).map(|node| &**node));
+    let is_updating = counted.iter().flat_map(Slot::wanted).any(|task| is_old(task));
+    // A new version that has crashed may only be between two crashes.
+    let is_unsafe = |task: &Task| {
+        task::is_on_lost_node(state, task) || (is_updating && task.restarts > 0 && !is_old(task))
+    };
+    let is_idle = |slot: &Slot| !slot.is_running() || slot.wanted().all(|task| is_unsafe(task));
     counted.sort_by_key(|slot| (is_idle(slot), slot.number));
     let mut on_node: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut ranked: Vec<_> = counted

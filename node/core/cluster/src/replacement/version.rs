@@ -50,15 +50,37 @@ pub(crate) fn last_replaced<'a>(state: &'a State, service: &Service, any: &'a Ta
     if !update::is_paused(service) && !update::is_under_way(service) {
         return None;
     }
+    let old = last_that_ran(state, any)?;
+    let node = state.node(&old.node_id).map(|node| &**node);
+    (old.stop_reason == Some(StopReason::Updated) && is_dirty(service, old, node)).then_some(old)
+}
+
+fn last_that_ran<'a>(state: &'a State, any: &'a Task) -> Option<&'a Arc<Task>> {
     let ran = replica_tasks(state, any).filter(|task| {
         task.desired < TaskState::Remove
             && task.status.state >= TaskState::Running
             && task.status.container.is_some()
             && !never_ran(task)
     });
-    let old = ran.max_by(|a, b| by_age(a, b))?;
-    let node = state.node(&old.node_id).map(|node| &**node);
-    (old.stop_reason == Some(StopReason::Updated) && is_dirty(service, old, node)).then_some(old)
+    ran.max_by(|a, b| by_age(a, b))
+}
+
+/// The version of `new`, a global service's task on a node that joins or returns, as after a drain.
+pub(crate) fn on_entering_node(state: &State, service: &Service, new: &Task) -> Option<Service> {
+    let own = of_replica(state, service, new);
+    if own.is_some() || !update::is_paused(service) {
+        return own;
+    }
+    let node = state.node(&new.node_id)?;
+    // Its data may no longer suit an earlier version than the one that it ran.
+    let known = [service.previous_spec_version, Some(service.spec_version)];
+    let last = last_that_ran(state, new).filter(|task| known.contains(&Some(task.spec_version)));
+    let model = last.or_else(|| {
+        let tasks = state.tasks_of_service(&service.id);
+        let old = tasks.filter(|task| is_serving(task) && task.spec_version != service.spec_version);
+        old.max_by(|a, b| by_age(a, b))
+    })?;
+    after(state, service, model).filter(|_| constraint::satisfies(node, &model.spec))
 }
 
 /// The same as [`after`] for the replica that `any` belongs to.

@@ -3,12 +3,19 @@
 //! Nodes report a failure only as text, and stored tasks and released daemons have nothing else. The texts cannot change.
 
 use shoal_node_core_host::task::{routed_port, shared_network, start};
+use shoal_node_core_host::taskstep::STARTED;
 use shoal_raft_objects::{Node, Task, TaskState};
 
 /// Docker's beginning of the error of a task without a node.
 pub(crate) const NO_NODE: &str = "no suitable node";
 /// Docker's beginning of the error of a task whose container did not start. `node/cluster/tasks` writes it.
 const START_FAILED: &str = "starting container failed: ";
+/// How such errors begin on 0.4.0.
+const START_FAILED_EARLIER: [&str; 3] = [
+    "failed to create task for container: ",
+    "unable to find user ",
+    "unable to find group ",
+];
 /// Docker's cause of a stopped update. The task's id follows, and its error if its program never ran.
 pub(crate) const TASK_ENDED: &str = "failure or early termination of task";
 /// The causes of a stopped update that no task's error shows.
@@ -47,7 +54,11 @@ pub fn cause(error: &str) -> Cause {
 pub(crate) fn never_ran(task: &Task) -> bool {
     match task.status.state {
         TaskState::Rejected => true,
-        TaskState::Failed => task.status.err.starts_with(START_FAILED),
+        // Otherwise its node has failed to restart it.
+        TaskState::Failed if task.status.message != STARTED => {
+            let mut beginnings = START_FAILED_EARLIER.into_iter().chain([START_FAILED]);
+            beginnings.any(|text| task.status.err.starts_with(text))
+        }
         _ => false,
     }
 }

@@ -3,8 +3,9 @@
 use super::fetch_ahead::{deploy, message, play};
 use super::{unreliable, watch};
 use shoal_node_core_cluster::{images, is_wanted};
-use shoal_raft_objects::{FeatureLevel, TaskState, image_of};
+use shoal_raft_objects::{FeatureLevel, ServiceImage, TaskState, Write, image_of};
 use shoal_tests_sim::plane::world::World;
+use std::sync::Arc;
 
 /// The running tasks of the first version.
 fn working(world: &World) -> usize {
@@ -51,6 +52,7 @@ fn a_rollback_after_several_failed_updates_restores_the_version_that_worked() {
             "image=crash",
             "image=broken",
             "image=unstartable",
+            "image=unhealthy",
             "image=other cpus=99",
         ] {
             let mut world = deploy(World::new(1, 3), &format!("replicas=1 order={order}"));
@@ -119,4 +121,65 @@ fn a_version_that_only_tasks_still_have_keeps_its_image_and_returns_after_a_cras
         play(&mut world, "crash web; run 20s");
         assert_eq!(working(&world), 1);
     }
+}
+
+#[test]
+fn a_global_service_enters_nodes_with_the_working_version_while_its_update_is_paused() {
+    for nodes in [1, 3] {
+        let mut world = deploy(World::new(1, nodes), "mode=global");
+        play(&mut world, "update web image=broken; run 20s");
+        for node in 1..=nodes {
+            play(
+                &mut world,
+                &format!("drain n{node}; run 20s; activate n{node}; run 20s"),
+            );
+            assert_eq!(working(&world), nodes, "n{node} of {nodes}");
+        }
+        play(&mut world, "join later; run 20s");
+        assert_eq!(working(&world), nodes + 1);
+    }
+}
+
+#[test]
+fn a_replica_that_crashes_while_a_missing_image_is_sought_returns_with_its_version() {
+    let mut world = deploy(World::new(1, 1), "replicas=1");
+    world.change("web", |service| {
+        let container = service.spec.task_template.container_spec.as_mut().unwrap();
+        container.image = "missing".into();
+        service.image = Some(Arc::new(ServiceImage::Pending));
+    });
+    play(&mut world, "run 2s; crash web; run 5s");
+    let mut service = world.service("web").unwrap();
+    assert!(service.is_image_pending());
+    service.image = Some(Arc::new(ServiceImage::Missing("no response".into())));
+    let (touched, object) = (service.meta.touched, service.into());
+    world.must(vec![Write::Update { object, touched }]);
+    play(&mut world, "run 10s");
+    assert_eq!(working(&world), 1);
+    assert!(message(&world).ends_with("no response"), "{}", message(&world));
+}
+
+#[test]
+fn scaling_down_during_a_paused_update_keeps_a_working_replica() {
+    for seconds in 20..30 {
+        let mut world = deploy(World::new(1, 3), "replicas=3 delay=20s monitor=10s");
+        play(&mut world, &format!("update web image=crash:4; run {seconds}s"));
+        play(&mut world, "update web replicas=1; run 1s");
+        // The update has begun with the first slot.
+        let mut kept = world.state.tasks().iter().filter(|task| is_wanted(task));
+        assert!(kept.any(|task| task.slot != 1), "{seconds}");
+    }
+}
+
+#[test]
+fn a_successor_that_returns_with_its_node_keeps_the_replica_with_its_volume() {
+    let mut world = World::new(1, 3);
+    play(&mut world, "pause n1; pause n3");
+    let mut world = deploy(world, "replicas=1 volume=data affinity=strict");
+    // The invariant `stays_with_volume` judges.
+    play(
+        &mut world,
+        "activate n1; activate n3; silence n2; update web env=A=1; run 10s; update web env=A=2; crash web; run 5s; mend n2; run 30s",
+    );
+    assert_eq!(working(&world), 1);
 }

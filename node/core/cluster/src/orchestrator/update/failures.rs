@@ -2,11 +2,12 @@
 
 use super::policy::UpdatePolicy;
 use super::status::{self, Cause};
-use crate::orchestrator::Scene;
 use crate::orchestrator::slot::Slot;
+use crate::orchestrator::{Scene, current};
+use crate::status::text::never_ran;
 use crate::task::{is_on_lost_node, is_over, is_wanted, waits_for};
 use crate::{enforcer, node_loss, replacement};
-use shoal_raft_objects::{Service, StopReason, Task, TaskState};
+use shoal_raft_objects::{Service, ServiceImage, StopReason, Task, TaskState, image_of};
 use std::time::Duration;
 
 /// Counts the failures, and stops the update past the ratio. Runs before anything replaces the failed tasks.
@@ -17,6 +18,12 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
     let policy = UpdatePolicy::of(service);
     if let Some(stuck) = stuck_successor(scene, service) {
         super::stop(scene, service, &policy, stuck);
+        return true;
+    }
+    if let Some(missing) = missing_image(scene, service) {
+        status::begin(scene, service, 1);
+        let service = &*current(scene, service);
+        super::stop(scene, service, &policy, missing);
         return true;
     }
     let failed = ended_early(scene, service, policy.monitor);
@@ -99,6 +106,23 @@ fn stuck_successor(scene: &Scene<'_, '_>, service: &Service) -> Option<Cause> {
     Some(Cause::Deadline(format!(
         "task {id} was not ready when a replica needed it: {why}"
     )))
+}
+
+/// A replica has ended while the update's image was sought in vain. Once the update has stopped, it gets its own version.
+fn missing_image(scene: &Scene<'_, '_>, service: &Service) -> Option<Cause> {
+    let (None, Some(ServiceImage::Missing(error))) = (&service.update_status, service.image.as_deref())
+    else {
+        return None;
+    };
+    let state = scene.draft.state();
+    let ended = state.tasks_of_service(&service.id).find(|old| {
+        is_wanted(old)
+            && is_over(old)
+            && !never_ran(old)
+            && image_of(&old.spec) != image_of(&service.spec.task_template)
+    })?;
+    let node = state.node(&ended.node_id)?.display_name();
+    Some(Cause::Fetch(format!("{node}: {error}")))
 }
 
 fn ended_early(scene: &mut Scene<'_, '_>, service: &Service, monitor: Duration) -> Vec<Task> {

@@ -70,6 +70,9 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         }
     }
     if is_paused(service) {
+        for slot in dirty {
+            progress.finish_earlier(scene, &policy, slot);
+        }
         return progress.wake_at;
     }
     // A move brings the data to a node that meets new constraints, however long that takes.
@@ -177,6 +180,18 @@ pub(crate) fn monitor(service: &Service) -> std::time::Duration {
 }
 
 impl Progress {
+    /// Stops the old task of a start-first pair whose update a later one has interrupted.
+    fn finish_earlier(&mut self, scene: &mut Scene<'_, '_>, policy: &UpdatePolicy, slot: &Slot) {
+        let serving = || slot.wanted().filter(|task| is_serving(task));
+        if let Some(new) = serving().max_by(|a, b| task::by_age(a, b))
+            && serving().any(|old| old.spec_version != new.spec_version)
+            && !task::is_on_lost_node(scene.draft.state(), new)
+            && !self.awaits(new.meta.entered.after(policy.monitor), scene.now())
+        {
+            replacement::confirm(scene.draft, slot, &new.id, StopReason::Updated);
+        }
+    }
+
     /// Counts one slot in, and stops its old task once `new` has proved itself.
     fn follow(
         &mut self,

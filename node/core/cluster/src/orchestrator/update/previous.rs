@@ -3,7 +3,7 @@
 use super::policy::UpdatePolicy;
 use crate::orchestrator::is_dirty;
 use crate::replacement;
-use crate::task::is_wanted;
+use crate::task::{is_assigned, is_on_lost_node, is_wanted};
 use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{FeatureLevel, Service, ServiceSpec, Task, TaskState, Time};
@@ -11,11 +11,25 @@ use shoal_raft_store::State;
 
 /// Marks `changed`, a user's change of `stored` other than a rollback, if the previous spec is to stay.
 pub fn keep_working_spec(state: &State, stored: &Service, changed: &mut Service, now: Time) {
-    let (Some(status), Some(previous)) = (&stored.update_status, &mut changed.previous_spec) else {
+    let Some(previous) = &mut changed.previous_spec else {
         return;
     };
-    let is_paused = status.state == UpdateState::Paused;
-    if !(is_paused || status.state == UpdateState::Updating)
+    let status = stored.update_status.as_ref().map(|status| status.state);
+    let is_paused = status == Some(UpdateState::Paused);
+    let has_run = |version| {
+        let mut tasks = state.tasks_of_service(&stored.id);
+        tasks.any(|task| Some(task.spec_version) == version && task.status.container.is_some())
+    };
+    let is_unfinished = match status {
+        Some(status) => is_paused || status == UpdateState::Updating,
+        // An update that finds no task to replace has no status.
+        None => {
+            !makes_same_tasks(previous, &stored.spec)
+                && has_run(stored.previous_spec_version)
+                && !has_run(Some(stored.spec_version))
+        }
+    };
+    if !is_unfinished
         || stored.restarted
         || *previous == changed.spec
         || !state.managers_support(FeatureLevel::V8)
@@ -28,9 +42,19 @@ pub fn keep_working_spec(state: &State, stored: &Service, changed: &mut Service,
     let monitor = UpdatePolicy::of(stored).monitor;
     let works =
         |task: &&Task| task.status.state == TaskState::Running && now.since(task.meta.entered) > monitor;
+    let is_in_doubt = |task: &&Task| match task.status.state {
+        TaskState::Starting => true,
+        TaskState::Pending => !task.status.err.is_empty(),
+        _ => replacement::is_stuck(state, task),
+    };
+    let awaits_node = new.is_empty()
+        && old
+            .iter()
+            .any(|task| !is_assigned(task) || is_on_lost_node(state, task));
     let has_failed = !new.iter().any(works)
-        && ((is_paused && !stored.stopped) || new.iter().any(|task| replacement::is_stuck(state, task)));
-    let only_continues = makes_same_tasks(&stored.spec, &changed.spec) && !(is_paused && old.is_empty());
+        && ((is_paused && !stored.stopped) || awaits_node || new.iter().any(is_in_doubt));
+    let only_continues =
+        status.is_some() && makes_same_tasks(&stored.spec, &changed.spec) && !(is_paused && old.is_empty());
     changed.keeps_previous = has_failed || only_continues;
     // A rollback of the update does not undo the scaling that came meanwhile.
     if only_continues && previous.mode == stored.spec.mode {
