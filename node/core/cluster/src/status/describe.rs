@@ -68,7 +68,17 @@ pub(crate) fn describe(
         (RolloutState::Paused, _) if service.previous_spec.is_some() => {
             rollout.remedy = rollback(service);
         }
-        (RolloutState::Failed, _) if rollout.failed > 0 => rollout.remedy = retry(service),
+        (RolloutState::Failed, _) if rollout.failed > 0 => {
+            let is_rejected = |(replica, _): &(Replica, _)| replica.task.status.state == TaskState::Rejected;
+            let previous = service.previous_spec.as_ref();
+            let is_new = previous.is_some_and(|spec| spec.task_template != service.spec.task_template);
+            // Another attempt would be rejected too.
+            let goes_back = is_new && !rollout.rolled_back && replicas.iter().any(is_rejected);
+            rollout.remedy = match goes_back && !service.spec.mode.is_job() {
+                true => rollback(service),
+                false => retry(service),
+            };
+        }
         _ => {}
     }
     (rollout, replicas)

@@ -31,7 +31,7 @@ fn a_resumed_update_stops_no_working_replica_while_another_fails() {
             play(&mut world, &format!("update web {change}"));
             watch(&mut world, 40, |world| {
                 assert!(
-                    working(world) >= 1 + usize::from(change != "replicas=2"),
+                    working(world) > usize::from(change != "replicas=2"),
                     "{seed}: {change}"
                 )
             });
