@@ -39,7 +39,9 @@ pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Ser
 /// The version that a replica ran until an update stopped it, if the program of `failed` never ran and so changed no data.
 pub(crate) fn after_failed_start(state: &State, service: &Service, failed: &Task) -> Option<Service> {
     let node = state.node(&failed.node_id).map(|node| &**node);
-    if !(update::is_paused(service) && never_ran(failed)) || is_dirty(service, failed, node) {
+    // A plugin stays installed until its successor is, and its node retries the upgrade.
+    let is_plugin = failed.spec.plugin_spec.is_some();
+    if !(update::is_paused(service) && never_ran(failed)) || is_plugin || is_dirty(service, failed, node) {
         return None;
     }
     last_replaced(state, service, failed).map(|old| version_of(service, old))

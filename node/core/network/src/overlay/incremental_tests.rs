@@ -288,6 +288,7 @@ fn one_service_more_touches_its_own_entries_alone() {
         "names ing tasks.web3".into(),
         "names ing web3".into(),
         "names mesh 000000000000".into(),
+        "names mesh also".into(),
         "names mesh name5".into(),
         "names mesh tasks.also".into(),
         "names mesh tasks.web3".into(),

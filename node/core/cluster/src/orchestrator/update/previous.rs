@@ -1,6 +1,6 @@
 //! The spec to which a rollback returns. A change that follows an unfinished update must not displace the one that worked.
 
-use super::policy::UpdatePolicy;
+use super::policy::{FailureAction, UpdatePolicy};
 use crate::orchestrator::is_dirty;
 use crate::replacement;
 use crate::task::{is_assigned, is_on_lost_node, is_wanted};
@@ -53,11 +53,15 @@ pub fn keep_working_spec(state: &State, stored: &Service, changed: &mut Service,
             .any(|task| !is_assigned(task) || is_on_lost_node(state, task));
     let has_failed = !new.iter().any(works)
         && ((is_paused && !stored.stopped) || awaits_node || new.iter().any(is_in_doubt));
-    let only_continues =
-        status.is_some() && makes_same_tasks(&stored.spec, &changed.spec) && !(is_paused && old.is_empty());
-    changed.keeps_previous = has_failed || only_continues;
+    let only_continues = makes_same_tasks(&stored.spec, &changed.spec);
+    changed.keeps_previous = match (only_continues, is_paused) {
+        (false, _) => has_failed,
+        (true, true) => has_failed || !old.is_empty(),
+        // Scripts undo a scaling by a rollback. It must not disable an automatic one, though.
+        (true, false) => status.is_some() && UpdatePolicy::of(stored).on_failure == FailureAction::Rollback,
+    };
     // A rollback of the update does not undo the scaling that came meanwhile.
-    if only_continues && previous.mode == stored.spec.mode {
+    if changed.keeps_previous && only_continues && previous.mode == stored.spec.mode {
         previous.mode.clone_from(&changed.spec.mode);
     }
 }
