@@ -12,7 +12,7 @@ const REGISTERED: &str = "/proc/sys/fs/binfmt_misc";
 pub enum Need<'a> {
     /// A path, and the argument that a script gives it.
     Interpreter(&'a str, &'a str),
-    Processor(&'static str),
+    Architecture(&'static str),
 }
 
 /// `None` if it needs nothing, or is of a kind that is not known here.
@@ -33,11 +33,11 @@ pub fn need(head: &[u8]) -> Option<Need<'_>> {
         let bytes = head.get(at..at.checked_add(bytes)?)?.iter().rev();
         usize::try_from(bytes.fold(0u64, |sum, byte| sum << 8 | u64::from(*byte))).ok()
     };
-    let (_, processor) = MACHINES
+    let (_, architecture) = MACHINES
         .iter()
         .find(|(machine, _)| number(18, 2) == Some(*machine))?;
-    if *processor != std::env::consts::ARCH {
-        return Some(Need::Processor(processor));
+    if *architecture != std::env::consts::ARCH {
+        return Some(Need::Architecture(architecture));
     }
     let (table, size) = (number(32, 8)?, number(54, 2)?);
     let mut headers = (0..number(56, 2)?).map_while(|index| table.checked_add(index * size));
@@ -47,7 +47,7 @@ pub fn need(head: &[u8]) -> Option<Need<'_>> {
     Some(Need::Interpreter(name.to_str().ok()?, ""))
 }
 
-/// False only if the kernel certainly runs no programs of other processors.
+/// False only if the kernel certainly runs no programs of other architectures.
 pub fn may_emulate() -> bool {
     let read = |path: &std::path::Path| std::fs::read_to_string(path);
     if read("/proc/filesystems".as_ref()).is_ok_and(|kinds| !kinds.contains("binfmt_misc")) {
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_needs_its_loader_and_its_processor() {
+    fn a_program_needs_its_loader_and_its_architecture() {
         let mut head = vec![0; HEAD_BYTES];
         std::io::Read::read_exact(&mut std::fs::File::open("/bin/sh").unwrap(), &mut head).unwrap();
         assert!(matches!(need(&head), Some(Need::Interpreter(path, "")) if path.contains("/ld-")));
@@ -101,6 +101,6 @@ mod tests {
             .find(|(_, name)| *name != std::env::consts::ARCH)
             .unwrap();
         head[18] = machine as u8;
-        assert_eq!(need(&head), Some(Need::Processor(other)));
+        assert_eq!(need(&head), Some(Need::Architecture(other)));
     }
 }

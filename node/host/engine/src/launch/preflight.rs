@@ -110,7 +110,7 @@ impl Files<'_> {
         }
         let head = self.layers.read(&path, executable::HEAD_BYTES).ok()??;
         let missing = match executable::need(&head)? {
-            Need::Processor(other) => {
+            Need::Architecture(other) => {
                 let error =
                     format!("exec format error: it is a program for {other}, and the node has no emulator");
                 return (!executable::may_emulate()).then_some(error);

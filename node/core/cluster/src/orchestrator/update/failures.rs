@@ -7,7 +7,7 @@ use crate::orchestrator::{Scene, current};
 use crate::status::text::never_ran;
 use crate::task::{is_on_lost_node, is_over, is_wanted, waits_for};
 use crate::{enforcer, node_loss, replacement};
-use shoal_raft_objects::{Service, ServiceImage, StopReason, Task, TaskState, image_of};
+use shoal_raft_objects::{Service, ServiceImage, StopReason, Task, TaskState, Time, image_of};
 use std::time::Duration;
 
 /// Counts the failures, and stops the update past the ratio. Runs before anything replaces the failed tasks.
@@ -52,6 +52,10 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
     stops
 }
 
+pub(super) fn has_run_for(task: &Task, monitor: Duration, now: Time) -> bool {
+    task.status.state == TaskState::Running && now.since(task.meta.entered) > monitor
+}
+
 /// Makes a resumed update watch the replicas that still fail with its version, and returns how many it did not yet count.
 /// Otherwise it would take them for done, and stop the next working one.
 pub(super) fn watch_again(
@@ -60,9 +64,7 @@ pub(super) fn watch_again(
     slots: &[Slot],
     monitor: Duration,
 ) -> usize {
-    let works = |task: &Task| {
-        task.status.state == TaskState::Running && scene.now().since(task.meta.entered) > monitor
-    };
+    let works = |task: &Task| has_run_for(task, monitor, scene.now());
     let failing: Vec<_> = slots
         .iter()
         .filter(|slot| slot.wanted().count() == 1)

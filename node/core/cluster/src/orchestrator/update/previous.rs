@@ -1,5 +1,6 @@
 //! The spec to which a rollback returns. A change that follows an unfinished update must not displace the one that worked.
 
+use super::failures::has_run_for;
 use super::policy::{FailureAction, UpdatePolicy};
 use crate::orchestrator::is_dirty;
 use crate::replacement;
@@ -40,8 +41,7 @@ pub fn keep_working_spec(state: &State, stored: &Service, changed: &mut Service,
     let tasks = state.tasks_of_service(&stored.id).map(|task| &**task);
     let (old, new): (Vec<_>, Vec<_>) = tasks.filter(|task| is_wanted(task)).partition(is_outdated);
     let monitor = UpdatePolicy::of(stored).monitor;
-    let works =
-        |task: &&Task| task.status.state == TaskState::Running && now.since(task.meta.entered) > monitor;
+    let works = |task: &&Task| has_run_for(task, monitor, now);
     let is_in_doubt = |task: &&Task| match task.status.state {
         TaskState::Starting => true,
         TaskState::Pending => !task.status.err.is_empty(),
