@@ -12,14 +12,25 @@ pub type Ages = BTreeMap<SocketAddrV4, Duration>;
 
 /// Shorter failures are an application's start or reload.
 const FAILING_MIN: Duration = Duration::from_secs(10);
+/// A task may have been down this long after it was last reported so.
+const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 const REPORTED_MAX: usize = 8;
 
-/// Returns the endpoints whose last attempt came long after the last connection that they accepted.
-pub fn unanswered(tried: &Ages, accepted: &Ages) -> BTreeSet<SocketAddr> {
+/// Returns the endpoints whose last attempt came long after the last connection that they accepted. `down` has the time
+/// since each task was last known to be down, which explains the attempts until then.
+pub fn unanswered(
+    tried: &Ages,
+    accepted: &Ages,
+    down: &BTreeMap<Ipv4Addr, Duration>,
+) -> BTreeSet<SocketAddr> {
     let failing = tried.iter().filter(|(endpoint, age)| {
-        accepted
-            .get(*endpoint)
-            .is_some_and(|since| *since >= **age + FAILING_MIN)
+        let was_up = down
+            .get(endpoint.ip())
+            .is_none_or(|since| *since > **age + REPORT_AGE_MAX);
+        was_up
+            && accepted
+                .get(*endpoint)
+                .is_some_and(|since| *since >= **age + FAILING_MIN)
     });
     failing.map(|(endpoint, _)| SocketAddr::V4(*endpoint)).collect()
 }
@@ -114,8 +125,15 @@ mod tests {
         let ages =
             |seconds: u64| Ages::from([("10.0.0.1:80".parse().unwrap(), Duration::from_secs(seconds))]);
         for (tried, accepted, failing) in [(50, 50, 0), (50, 55, 0), (50, 1, 0), (0, 10, 1), (50, 900, 1)] {
-            assert_eq!(unanswered(&ages(tried), &ages(accepted)).len(), failing);
+            assert_eq!(
+                unanswered(&ages(tried), &ages(accepted), &BTreeMap::new()).len(),
+                failing
+            );
         }
-        assert!(unanswered(&ages(0), &Ages::new()).is_empty());
+        assert!(unanswered(&ages(0), &Ages::new(), &BTreeMap::new()).is_empty());
+        for (tried, down, failing) in [(0, 1, 0), (30, 0, 0), (30, 31, 0), (5, 30, 1)] {
+            let down = BTreeMap::from([([10, 0, 0, 1].into(), Duration::from_secs(down))]);
+            assert_eq!(unanswered(&ages(tried), &ages(900), &down).len(), failing);
+        }
     }
 }

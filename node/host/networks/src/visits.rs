@@ -33,7 +33,7 @@ impl NetworkTable {
     fn dead_ports(&self) -> Result<Vec<String>> {
         let read = || -> Result<_> {
             let (tried, accepted) = self.inner.nft.handshakes().map_err(Error::internal)?;
-            Ok(visits::unanswered(&tried, &accepted))
+            Ok(visits::unanswered(&tried, &accepted, &self.down_ages()))
         };
         let first = read()?;
         if first.is_empty() {

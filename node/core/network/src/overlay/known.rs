@@ -46,6 +46,15 @@ impl<'t> Known<'t> {
         })
     }
 
+    /// In the order of their tasks' ids, beginning at `id`.
+    pub fn endpoints_from(self, id: &str) -> impl Iterator<Item = &'t EndpointEntry> + use<'t> {
+        let range = self.0.range(format!("e/{id}")..);
+        range.map_while(|(_, entry)| match entry.as_ref() {
+            NetworkEntry::Endpoint(endpoint) => Some(endpoint),
+            _ => None,
+        })
+    }
+
     pub fn services(self) -> impl Iterator<Item = &'t ServiceEntry> {
         self.all('s').filter_map(|entry| match entry {
             NetworkEntry::Service(service) => Some(service),

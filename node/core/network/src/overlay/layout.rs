@@ -2,13 +2,14 @@
 //! about, however many others there are.
 
 use super::balance::{Leads, Target, Vip};
+use super::down;
 use super::entries::{Entries, Mac};
 use super::ingress::Ingress;
 use super::known::{Known, NetworkEntries};
 use super::names::Names;
 use super::paths::Paths;
 use super::plan::{OverlayPlan, Segment, frame};
-use super::preference::{Avoided, Preference, candidates};
+use super::preference::{Avoided, Preference, candidates, is_running};
 use super::probes::{self, Probe};
 use shoal_raft_objects::network_entry::EndpointEntry;
 use shoal_raft_objects::{NetworkEntry, NetworkId, NodeId, ServiceId, TaskId};
@@ -56,6 +57,8 @@ pub struct Layout {
     network_entries: NetworkEntries,
     /// Tasks by service; those of none are plain containers.
     tasks: BTreeMap<ServiceId, BTreeSet<TaskId>>,
+    /// This node's tasks that do not run. Its agent has corrected their entries.
+    own_down: BTreeSet<TaskId>,
     plan: OverlayPlan,
     names: Names,
     avoided: Avoided,
@@ -71,6 +74,7 @@ impl Layout {
             me: me.clone(),
             network_entries,
             tasks: BTreeMap::new(),
+            own_down: BTreeSet::new(),
             plan: OverlayPlan::default(),
             names: Names::new(),
             avoided: Avoided::default(),
@@ -115,13 +119,36 @@ impl Layout {
         differs
     }
 
-    /// Lists the running tasks on the ingress network whose service has better ones. Reads all entries.
+    /// Names this node's tasks that are down, for the other nodes.
+    pub fn down_report(&self) -> String {
+        down::write(&self.own_down)
+    }
+
+    /// Returns the tasks that would get requests from here, and that the report of their `node` names.
+    pub fn read_down_report(&self, node: &NodeId, report: &str) -> BTreeSet<TaskId> {
+        down::read(Known(&self.network_entries), node, report)
+    }
+
+    /// Lists the addresses on the ingress network of the tasks that are known to be down, here or elsewhere.
+    pub fn down_addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
+        let ingress = self.plan.ingress.as_ref().map(|ingress| ingress.network.as_str());
+        let tasks = self.own_down.iter().chain(&self.avoided.down);
+        tasks
+            .filter_map(|task| Known(&self.network_entries).endpoint(task))
+            .flat_map(|task| &task.attachments)
+            .filter(move |attachment| Some(attachment.network.as_str()) == ingress)
+            .map(|attachment| attachment.address)
+    }
+
+    /// Lists the running tasks on the ingress network whose service has better ones, and those that this node is starting or
+    /// restarting. Reads all entries.
     pub fn outranked_tasks(&self) -> BTreeSet<&TaskId> {
         let Some(ingress) = &self.plan.ingress else {
             return BTreeSet::new();
         };
         let (preference, network) = (self.preference(), NetworkId::from(ingress.network.as_str()));
-        let mut outranked = BTreeSet::new();
+        let is_starting = |task: &&TaskId| preference.known.endpoint(task).is_some_and(|own| own.starting);
+        let mut outranked = BTreeSet::from_iter(self.own_down.iter().filter(is_starting));
         for tasks in self.tasks.values() {
             let tasks = Vec::from_iter(tasks.iter().filter_map(|task| preference.known.endpoint(task)));
             outranked.extend(candidates(&network, &tasks).map(|task| &task.task));
@@ -195,6 +222,8 @@ impl Layout {
             let tasks = self.tasks.entry(endpoint.service.clone()).or_default();
             tasks.insert(endpoint.task.clone());
         }
+        let own_down = known.endpoints().filter(|task| is_down_on(&self.me, task));
+        self.own_down = own_down.map(|task| task.task.clone()).collect();
         self.plan = frame(&self.sid, &self.me, known);
         self.names.clear();
         let services = known.services().map(|s| Group::Service(s.service.clone()));
@@ -208,11 +237,12 @@ impl Layout {
         }
     }
 
-    /// `tasks` follows an entry.
+    /// `tasks` and `own_down` follow an entry.
     fn regroup(&mut self, old: Option<&NetworkEntry>, new: Option<&NetworkEntry>) {
         if let Some(NetworkEntry::Endpoint(endpoint)) = old
             && let Some(tasks) = self.tasks.get_mut(&endpoint.service)
         {
+            self.own_down.remove(&endpoint.task);
             tasks.remove(&endpoint.task);
             if tasks.is_empty() {
                 self.tasks.remove(&endpoint.service);
@@ -221,6 +251,9 @@ impl Layout {
         if let Some(NetworkEntry::Endpoint(endpoint)) = new {
             let tasks = self.tasks.entry(endpoint.service.clone()).or_default();
             tasks.insert(endpoint.task.clone());
+            if is_down_on(&self.me, endpoint) {
+                self.own_down.insert(endpoint.task.clone());
+            }
         }
     }
 
@@ -316,6 +349,10 @@ impl Layout {
         }
         alone
     }
+}
+
+fn is_down_on(node: &NodeId, task: &EndpointEntry) -> bool {
+    task.node == *node && !is_running(task)
 }
 
 fn group(entry: &NetworkEntry) -> Option<Group> {

@@ -15,6 +15,7 @@
 //! Pure. `node/drivers/network` applies the plan to the kernel; `node/host/networks` calls both.
 
 mod balance;
+mod down;
 mod entries;
 mod findings;
 pub mod host_ports;
@@ -34,6 +35,7 @@ mod tunnel;
 mod verdicts;
 
 pub use balance::{Balance, Target, Vip};
+pub use down::REPORT_BYTES_MAX;
 pub use findings::Findings;
 pub use ingress::{Ingress, Peer};
 pub use known::NetworkEntries;

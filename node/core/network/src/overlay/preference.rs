@@ -5,7 +5,7 @@
 use super::known::Known;
 use super::paths::Path;
 use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry};
-use shoal_raft_objects::{NetworkId, NodeId};
+use shoal_raft_objects::{NetworkId, NodeId, TaskId};
 use std::collections::BTreeSet;
 
 /// The findings of this node's own probes.
@@ -13,11 +13,14 @@ use std::collections::BTreeSet;
 pub struct Avoided {
     pub broken: BTreeSet<Path>,
     pub stalled: BTreeSet<NodeId>,
+    /// As their own nodes report.
+    pub down: BTreeSet<TaskId>,
 }
 
 /// The reasons to avoid a task, the strongest first. The lowest rank is preferred.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
+    down: bool,
     unreachable: bool,
     lost: bool,
     stalled: bool,
@@ -28,6 +31,7 @@ impl Rank {
     /// As far as the managers know.
     fn of(peer: &PeerEntry) -> Self {
         Self {
+            down: false,
             unreachable: peer.isolated,
             lost: peer.lost,
             stalled: false,
@@ -62,6 +66,7 @@ impl Preference<'_> {
             };
             let is_cut = isolated || reported.unreachable || self.avoided.broken.contains(&path);
             Rank {
+                down: self.avoided.down.contains(&task.task),
                 unreachable: is_remote && is_cut,
                 lost: !task.live,
                 stalled: self.avoided.stalled.contains(&task.node),

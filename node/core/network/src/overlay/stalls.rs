@@ -1,16 +1,19 @@
 //! Finds the hosts whose kernel replies while their processes do not, as when they thrash.
 //!
-//! Their tasks accept connections and never respond. A round has at most 44 hosts, in any cluster.
+//! Their tasks accept connections and never respond. The same round collects the other hosts' reports of tasks that are down.
+//! It has at most 44 hosts, in any cluster.
 
 use super::paths::Paths;
 use super::probes::Station;
 use super::verdicts::{ROTATING, ROTATING_SUSPECT, Verdicts, rotate};
-use shoal_raft_objects::NodeId;
+use shoal_raft_objects::{NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub struct Stalls {
     verdicts: Verdicts<NodeId>,
+    /// The tasks in each host's last report, with `true` for those that the report before it had too.
+    down: BTreeMap<NodeId, BTreeMap<TaskId, bool>>,
     cursor: Option<NodeId>,
     suspect_cursor: Option<NodeId>,
 }
@@ -31,6 +34,8 @@ impl Stalls {
         }
         let mut round = self.verdicts.begin_round(|node| hosts.contains_key(node));
         suspects.extend(self.verdicts.failed.clone());
+        self.down.retain(|node, _| hosts.contains_key(node));
+        suspects.extend(self.down.keys().map(|node| (node.clone(), ())));
         round.extend(rotate(&hosts, &mut self.cursor, ROTATING));
         round.extend(rotate(&suspects, &mut self.suspect_cursor, ROTATING_SUSPECT));
         hosts.retain(|node, _| round.contains(node));
@@ -39,6 +44,21 @@ impl Stalls {
 
     pub fn record(&mut self, node: &NodeId, is_stalled: bool) {
         self.verdicts.record(node, !is_stalled);
+    }
+
+    /// A report stands until the next: without its daemon, a host restarts nothing.
+    pub fn record_down(&mut self, node: &NodeId, tasks: BTreeSet<TaskId>) {
+        let before = self.down.remove(node).unwrap_or_default();
+        if !tasks.is_empty() {
+            let tasks = tasks.iter().map(|task| (task.clone(), before.contains_key(task)));
+            self.down.insert(node.clone(), tasks.collect());
+        }
+    }
+
+    /// One report is not enough, because a node may hear later than this one that its new task runs.
+    pub fn down_tasks(&self) -> BTreeSet<TaskId> {
+        let confirmed = self.down.values().flatten().filter(|(_, twice)| **twice);
+        confirmed.map(|(task, _)| task.clone()).collect()
     }
 
     pub fn nodes(&self) -> BTreeSet<NodeId> {
@@ -99,6 +119,26 @@ mod tests {
             assert_eq!(run(&mut stalls, &paths, 1, &[stalled]), [node(stalled)]);
             assert!(run(&mut stalls, &paths, 2, &[]).is_empty());
         }
+    }
+
+    #[test]
+    fn a_task_is_down_from_its_second_report_and_its_host_is_asked_again() {
+        let (mut stalls, paths) = (Stalls::default(), paths(1000, false));
+        let (host, task) = (node(500), TaskId::from("t"));
+        stalls.record_down(&host, [task.clone()].into());
+        assert!(stalls.down_tasks().is_empty());
+        assert!(stalls.next_round(&paths).contains_key(&host));
+        stalls.record_down(&host, [task.clone()].into());
+        assert_eq!(stalls.down_tasks(), [task.clone()].into());
+        stalls.record_down(&host, BTreeSet::new());
+        assert!(stalls.down_tasks().is_empty());
+
+        for n in (1..1000).chain(1..1000) {
+            stalls.record_down(&node(n), [task.clone()].into());
+        }
+        run(&mut stalls, &paths, 10, &[]);
+        stalls.next_round(&Paths::default());
+        assert!(stalls.down_tasks().is_empty());
     }
 
     #[test]

@@ -363,6 +363,9 @@ fn layout_with(states: [&str; 3]) -> Layout {
         if state == "stalled" {
             avoided.stalled.insert(node.as_str().into());
         }
+        if state == "down" {
+            avoided.down.insert(format!("t{n}").into());
+        }
         if state.starts_with("cut") {
             avoided.broken.insert(Path {
                 node: node.as_str().into(),
@@ -393,6 +396,9 @@ fn addresses_ports_names_and_the_proxy_use_the_best_tasks() {
         (["degraded", "stalled", "stalled"], vec![11]),
         (["stopped", "stalled", "lost"], vec![12]),
         (["stopped", "stalled", "cut"], vec![12]),
+        (["ok", "down", "ok"], vec![11, 13]),
+        (["stopped", "down", "cut"], vec![13]),
+        (["stopped", "down", "down"], vec![12, 13]),
     ] {
         let layout = layout_with(states);
         let on = |net: u8| Vec::from_iter(expected.iter().map(|last: &u8| IpAddr::from([10, 0, net, *last])));
@@ -428,6 +434,42 @@ fn addresses_ports_names_and_the_proxy_use_the_best_tasks() {
             "{states:?}"
         );
     }
+}
+
+#[test]
+fn a_node_reports_its_own_tasks_that_are_down() {
+    let id = |n: usize| format!("{n:07}abcdefghijklmnopqr");
+    let set = |layout: &mut Layout, n: usize, live: bool| {
+        let mut entry = task(&id(n), "n2", 50, live);
+        if let NetworkEntry::Endpoint(task) = &mut entry {
+            task.starting = !live;
+            task.attachments.retain(|_| n == 0);
+        }
+        layout.change([(entry.key(), Some(entry.into()))].into());
+    };
+    let [mut other, mut own] =
+        ["n1", "n2"].map(|node| Layout::of("abcdef01", &node.into(), shared(&network_entries())));
+    let read = |other: &Layout, node: &str, report: &str| {
+        let tasks = other.read_down_report(&node.into(), report);
+        Vec::from_iter(tasks.iter().map(ToString::to_string))
+    };
+    set(&mut own, 0, false);
+    set(&mut other, 0, false);
+    assert!(read(&other, "n2", &own.down_report()).is_empty());
+    set(&mut other, 0, true);
+    assert_eq!(read(&other, "n2", &own.down_report()), [id(0)]);
+    assert!(read(&other, "n3", &own.down_report()).is_empty());
+    assert!(read(&other, "n2", "0 \0 ~~~ é").is_empty());
+    assert!(own.outranked_tasks().iter().any(|task| task.as_str() == id(0)));
+    assert!(
+        own.down_addresses()
+            .any(|address| address == Ipv4Addr::new(10, 0, 0, 50))
+    );
+    set(&mut own, 0, true);
+    assert!(read(&other, "n2", &own.down_report()).is_empty());
+
+    (1..300).for_each(|n| set(&mut own, n, false));
+    assert!(own.down_report().len() <= REPORT_BYTES_MAX);
 }
 
 #[test]

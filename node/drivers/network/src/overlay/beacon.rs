@@ -22,6 +22,7 @@ const LINK: &str = "beacon";
 const VNI: u32 = 0xff_ff5a;
 /// The same on every node: beacons differ by their MAC addresses.
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(169, 254, 0, 1);
+const NO_ARP: u32 = libc::IFF_NOARP as u32;
 const VXLAN_AGEING: u16 = 8;
 const VXLAN_LIMIT: u16 = 9;
 /// Bounds on the senders that the interface remembers.
@@ -62,6 +63,11 @@ impl Beacon {
         socket.map_err(|e| Error::io("duplicate the socket for echo requests", e))
     }
 
+    /// Sets the report of tasks that are down, which other nodes get with each echo.
+    pub fn set_report(&self, report: String) {
+        *self.responder.report.lock() = report;
+    }
+
     /// Returns a descriptor that keeps the beacon alive.
     pub fn try_clone_fd(&self) -> Result<OwnedFd> {
         self.netns.try_clone_fd()
@@ -71,8 +77,16 @@ impl Beacon {
         links::link(&mut self.netns.socket().lock(), LINK).is_ok_and(|link| link.is_some())
     }
 
+    /// Whether it answers ARP requests, which managers take as proof that this node's tasks exist.
+    pub fn vouches(&self) -> bool {
+        let link = links::link(&mut self.netns.socket().lock(), LINK).ok().flatten();
+        link.and_then(|link| link.u32(8))
+            .is_some_and(|flags| flags & NO_ARP == 0)
+    }
+
     /// Sets up or removes the interface, for the calling thread's network namespace. One that is as planned is not interrupted.
-    pub fn configure(&self, plan: Option<BeaconPlan>) -> Result<()> {
+    /// Unless it `vouches`, it carries only echoes and this node's own probes.
+    pub fn configure(&self, plan: Option<BeaconPlan>, vouches: bool) -> Result<()> {
         let inside = &mut *self.netns.socket().lock();
         let link = links::link(inside, LINK)?;
         let mac = link
@@ -104,14 +118,17 @@ impl Beacon {
             &head,
         );
         request.put(libc::IFA_LOCAL, &ADDRESS.octets());
+        inside.exchange(&mut request, |_| "add the beacon's address".to_owned())?;
+        let (mut request, flags) = (Request::new(), if vouches { 0 } else { NO_ARP });
+        request.begin(libc::RTM_SETLINK, 0, &link_head(index, flags, NO_ARP));
         inside
-            .exchange(&mut request, |_| "add the beacon's address".to_owned())
+            .exchange(&mut request, |_| "set whether the beacon answers ARP".to_owned())
             .map(drop)
     }
 
     fn create_link(&self, plan: BeaconPlan) -> Result<()> {
         let mut request = Request::new();
-        request.begin(libc::RTM_NEWLINK, CREATE, &link_head(0, UP, UP));
+        request.begin(libc::RTM_NEWLINK, CREATE, &link_head(0, UP | NO_ARP, UP | NO_ARP));
         request
             .put_text(libc::IFLA_IFNAME, LINK)
             .put(libc::IFLA_ADDRESS, &plan.mac)

@@ -47,7 +47,7 @@ use tunnel::Path;
 
 pub use beacon::Beacon;
 pub use bypass::Port;
-pub use echo::find_stalled;
+pub use echo::{Echo, request_echoes};
 pub use host_probe::probe_hosts;
 pub use inside::{Inside, answer_over};
 pub use interface::InterfaceSettings;

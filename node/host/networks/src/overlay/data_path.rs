@@ -7,12 +7,16 @@ use shoal_api_backend::{Error, Result};
 use shoal_node_core_network::overlay::{
     Avoided, BeaconPlan, Condition, Evidence, HostProbe, Layout, NodeId, Paths,
 };
-use shoal_node_drivers_network::overlay::{Beacon, find_stalled, probe_hosts};
-use std::collections::BTreeSet;
+use shoal_node_drivers_network::overlay::{Beacon, probe_hosts, request_echoes};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
+
+/// Longer than the kernel keeps a visitor's attempt.
+const REMEMBER_DOWN: Duration = Duration::from_secs(90);
 
 #[derive(Default)]
 pub(super) struct DataPath {
@@ -20,6 +24,8 @@ pub(super) struct DataPath {
     beacon: Mutex<OwnBeacon>,
     condition: watch::Sender<Option<Condition>>,
     warning: Mutex<Option<String>>,
+    /// When each task on the ingress network was last known to be down.
+    down_at: Mutex<BTreeMap<Ipv4Addr, Instant>>,
     /// Signals that the ranking of tasks may have changed.
     pub ranking: watch::Sender<()>,
 }
@@ -28,6 +34,7 @@ pub(super) struct DataPath {
 struct OwnBeacon {
     beacon: Option<Arc<Beacon>>,
     configured: Option<BeaconPlan>,
+    vouches: bool,
     /// The last attempt to configure it failed, and that is in the log.
     failing: bool,
 }
@@ -52,6 +59,7 @@ impl Current {
         Avoided {
             broken: self.monitor.broken_paths(),
             stalled: self.stalls.nodes(),
+            down: self.stalls.down_tasks(),
         }
     }
 }
@@ -74,6 +82,15 @@ impl NetworkTable {
             own.beacon = Some(Arc::new(Beacon::of_fd(fd).map_err(Error::internal)?));
         }
         Ok(())
+    }
+
+    /// Returns the time since each task on the ingress network was last known to be down, if that was recently.
+    pub(crate) fn down_ages(&self) -> BTreeMap<Ipv4Addr, Duration> {
+        let down_at = self.inner.overlay.data_path.down_at.lock();
+        down_at
+            .iter()
+            .map(|(address, at)| (*address, at.elapsed()))
+            .collect()
     }
 
     /// Describes the broken paths to other nodes, for `docker info`.
@@ -100,8 +117,8 @@ impl OverlayNetworks {
         self.0.inner.overlay.data_path.ranking.subscribe()
     }
 
-    /// Runs one round of probes, and routes requests around broken paths and stalled hosts. Blocks. `is_assigned`: a manager has
-    /// sent this daemon its tasks. `cross_checked` and the result are those of `Monitor::record`.
+    /// Runs one round of probes, and routes requests around broken paths, stalled hosts and tasks that are down. Blocks.
+    /// `is_assigned`: a manager has sent this daemon its tasks. `cross_checked` and the result are those of `Monitor::record`.
     pub fn check_paths(
         &self,
         is_assigned: bool,
@@ -109,10 +126,8 @@ impl OverlayNetworks {
         timeout: Duration,
     ) -> Result<Vec<NodeId>> {
         let state = &self.0.inner.overlay;
-        // After a reboot, a new beacon must not vouch for tasks whose end no manager has learned of.
-        if is_assigned || self.has_adopted_beacon() {
-            self.configure_beacon();
-        }
+        self.configure_beacon(is_assigned);
+        self.report_down_tasks();
         let paths = state.now.lock().paths();
         if is_assigned {
             self.check_in_background(&paths);
@@ -131,12 +146,26 @@ impl OverlayNetworks {
         let silent = state.now.lock().monitor.record(&results, cross_checked);
         self.report_paths();
         self.apply_findings()?;
+        self.remember_down_tasks();
         Ok(silent)
     }
 
-    fn has_adopted_beacon(&self) -> bool {
-        let own = self.0.inner.overlay.data_path.beacon.lock();
-        own.beacon.as_deref().is_some_and(Beacon::has_interface)
+    /// Updates what the beacon tells other nodes about this node's tasks.
+    pub(super) fn report_down_tasks(&self) {
+        let state = &self.0.inner.overlay;
+        if let Some(beacon) = &state.data_path.beacon.lock().beacon
+            && let Some(layout) = &state.now.lock().layout
+        {
+            beacon.set_report(layout.down_report());
+        }
+    }
+
+    fn remember_down_tasks(&self) {
+        let state = &self.0.inner.overlay;
+        let down = Vec::from_iter(state.now.lock().layout.iter().flat_map(Layout::down_addresses));
+        let mut down_at = state.data_path.down_at.lock();
+        down_at.retain(|_, at| at.elapsed() < REMEMBER_DOWN);
+        down_at.extend(down.into_iter().map(|address| (address, Instant::now())));
     }
 
     fn check_stalls(&self, paths: &Paths, timeout: Duration) {
@@ -146,13 +175,16 @@ impl OverlayNetworks {
             return;
         };
         let hosts = Vec::from_iter(round.values().copied());
-        let results = find_stalled(&beacon, plan, &hosts, timeout)
+        let results = request_echoes(&beacon, plan, &hosts, timeout)
             .inspect_err(|error| tracing::debug!(%error, "could not send echo requests"));
         let (before, after) = {
-            let stalls = &mut state.now.lock().stalls;
+            let Current { stalls, layout, .. } = &mut *state.now.lock();
             let before = stalls.nodes();
-            for (node, is_stalled) in round.keys().zip(results.unwrap_or_default()) {
-                stalls.record(node, is_stalled);
+            for (node, echo) in round.keys().zip(results.unwrap_or_default()) {
+                stalls.record(node, echo.is_stalled());
+                if let Some((layout, report)) = layout.as_ref().zip(echo.report) {
+                    stalls.record_down(node, layout.read_down_report(node, &report));
+                }
             }
             (before, stalls.nodes())
         };
@@ -201,18 +233,23 @@ impl OverlayNetworks {
     }
 
     /// Sets up the beacon, or removes it from a node without cluster networks.
-    pub(super) fn configure_beacon(&self) {
+    pub(super) fn configure_beacon(&self, is_assigned: bool) {
         let state = &self.0.inner.overlay;
         let mut own = state.data_path.beacon.lock();
         let plan = state.now.lock().paths().beacon;
+        // After a reboot, a new beacon must not vouch for tasks whose end no manager has learned of.
+        let vouches = is_assigned || own.beacon.as_deref().is_some_and(Beacon::vouches);
         let is_done = match plan {
-            Some(_) => own.configured == plan,
+            Some(_) => (own.configured, own.vouches) == (plan, vouches),
             None => own.beacon.is_none(),
         };
         if is_done {
             return;
         }
-        let done = own.get_or_create().and_then(|beacon| beacon.configure(plan));
+        let done = own
+            .get_or_create()
+            .and_then(|beacon| beacon.configure(plan, vouches));
+        own.vouches = vouches;
         own.configured = plan.filter(|_| done.is_ok());
         if !std::mem::replace(&mut own.failing, done.is_err())
             && let Err(error) = done

@@ -156,6 +156,7 @@ impl OverlayNetworks {
         let (plan, changes, recheck) = state.now.lock().receive(&table.inner.sid, update);
         if !is_check {
             state.data_path.ranking.send_replace(());
+            self.report_down_tasks();
         }
         if changes.is_none() {
             let beacons = state.now.lock().paths().beacons();
@@ -164,7 +165,7 @@ impl OverlayNetworks {
         if is_whole {
             self.report_paths();
             if plan.segments.is_empty() {
-                self.configure_beacon();
+                self.configure_beacon(false);
             }
         }
         let done = match &changes {

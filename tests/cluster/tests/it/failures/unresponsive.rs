@@ -115,6 +115,62 @@ fn the_only_replica_on_a_stalled_host_gets_a_spare() {
 }
 
 #[test]
+#[ignore = "takes 90 s"]
+fn requests_avoid_a_replica_that_is_down_while_no_manager_is_reachable() {
+    let mut c = Cluster::form(1, 2);
+    ok(&c.hosts[0], "network create -d overlay back");
+    // With its volume, a replica that is stopped stays down.
+    let options = "--constraint node.role==worker --replicas-max-per-node 1 --stop-signal KILL --network back \
+        --mount src=data,dst=/data -p 8080:80 -l shoal.http.tls=off -l shoal.expose=80 -l shoal.http.host=web.lan";
+    servers(&c, "web", 2, &words(options));
+    crate::http_routes::enable(&c);
+    c.hosts[1..].iter().for_each(|host| await_reached(host, 2));
+    c.hosts[0].crash();
+    let stop = |host: &Host| ok(host, &format!("stop {}", ok(host, "ps -q").trim()));
+    let start = |host: &Host| {
+        eventually("the replica starts", LIMIT, || {
+            let mut command = host.shoal_command(&words("swarm start-replicas -f web"));
+            command.output().ok()?.status.success().then_some(())
+        })
+    };
+    let assert_no_advice = |host: &Host| {
+        let info = host.api("GET", "/info", None);
+        assert!(!info.text().contains("listen on"), "{}", info.text());
+    };
+
+    stop(&c.hosts[2]);
+    std::thread::sleep(Duration::from_secs(5));
+    for host in &c.hosts[1..] {
+        assert_eq!([PUBLISHED, PROXY].map(|port| reached(host, port)), [Some(1); 2]);
+    }
+    for _ in 0..12 {
+        let response = exec(&c.hosts[1], "web", &get("web", "cgi-bin/who"));
+        assert!(response.is_some_and(|text| text.contains("200 OK")));
+    }
+
+    // The last replica still gets the requests.
+    stop(&c.hosts[1]);
+    let began = Instant::now();
+    while began.elapsed() < Duration::from_secs(13) {
+        assert_eq!(request(&c.hosts[1], PUBLISHED), None);
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    assert_no_advice(&c.hosts[1]);
+    c.hosts[1..].iter().for_each(start);
+    std::thread::sleep(Duration::from_secs(5));
+    assert_no_advice(&c.hosts[1]);
+    c.hosts[1..].iter().for_each(|host| await_reached(host, 2));
+
+    // After a boot the replica waits, on a node that the other one can reach.
+    c.hosts[2].crash();
+    c.hosts[2].start();
+    std::thread::sleep(Duration::from_secs(8));
+    assert_no_request_fails(&c.hosts[1]);
+    start(&c.hosts[2]);
+    await_reached(&c.hosts[1], 2);
+}
+
+#[test]
 #[ignore = "takes 50 s"]
 fn requests_avoid_the_task_of_a_dead_only_manager() {
     let mut c = serving();
