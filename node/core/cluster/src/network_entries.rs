@@ -248,6 +248,11 @@ impl Visible {
     }
 }
 
+/// Whether the balancers avoid the tasks of this node.
+pub(crate) fn is_avoided(node: &Node) -> bool {
+    shoal_node_core_network::overlay::is_impaired(&health(node))
+}
+
 /// The part of a node's entry by which other nodes rank its tasks.
 pub(crate) fn health(node: &Node) -> PeerEntry {
     use ConditionKind::{DataPathBroken, DiskFull, DiskHung, MemoryPressure};
@@ -327,8 +332,9 @@ fn service_entry(
         .iter()
         .map(|n| (NetworkId::from(n.target.as_str()), n.aliases.clone()))
         .filter(|(id, aliases)| on.contains(id) && !aliases.is_empty());
-    let published = || target_ports::published(service);
-    let named = |label: &str| port_options::named(&service.spec.labels, label, published());
+    let published = || target_ports::published(service).cloned().collect();
+    let ports: Vec<PortConfig> = chosen.get(&service.id).cloned().unwrap_or_else(published);
+    let named = |label: &str| port_options::named(&service.spec.labels, label, ports.iter());
     Some(NetworkEntry::Service(ServiceEntry {
         local_first: named(port_options::LOCAL_FIRST),
         proxied: named(port_options::PROXY_PROTOCOL),
@@ -337,9 +343,6 @@ fn service_entry(
         aliases: aliases.collect(),
         networks: on,
         virtual_ips,
-        ports: chosen
-            .get(&service.id)
-            .cloned()
-            .unwrap_or_else(|| published().cloned().collect()),
+        ports,
     }))
 }

@@ -3,7 +3,7 @@
 //! A node has one target port for all tasks behind a published port. During an update that changes it, the version with the
 //! most running tasks therefore gets all requests, and the other tasks are only a fallback.
 //!
-//! A port that an update moves from the routing mesh to host mode stays open for the old tasks, except where a new one needs it.
+//! A port that an update takes out of the routing mesh stays open for the old tasks, except where something else needs it.
 
 use crate::task::{is_desired, is_over};
 use shoal_raft_objects::service::UpdateState;
@@ -23,44 +23,68 @@ pub(crate) fn conflicts(task: &Task, ports: &[PortConfig]) -> bool {
     task.ports != ports && ports.iter().any(|port| target(task, port) != port.target_port)
 }
 
-/// Whether an unfinished update moves a port from the routing mesh to host mode.
-pub(crate) fn leaves_mesh(service: &Service) -> bool {
+/// Whether an unfinished update changes a port that tasks of the service have had in the routing mesh.
+pub(crate) fn leaves_mesh(view: &State, service: &Service) -> bool {
     let state = service.update_status.as_ref().map(|status| status.state);
     let before = service.previous_spec.iter().flat_map(|spec| &spec.endpoint_spec);
+    let wanted = service.spec.endpoint_spec.as_ref();
     !matches!(
         state,
         Some(UpdateState::Completed | UpdateState::RollbackCompleted)
     ) && before
         .flat_map(|endpoint| &endpoint.ports)
-        .any(|port| port.publish_mode != "host" && binds(&service.endpoint.ports, port))
+        .any(|port| port.publish_mode != "host" && wanted.is_none_or(|now| !now.ports.contains(port)))
+        && view
+            .tasks_of_service(&service.id)
+            .any(|task| task.ports.iter().any(|port| port.publish_mode == "ingress"))
 }
 
-/// Whether one of `ports` has the number of `port` in host mode.
-fn binds(ports: &[PortConfig], port: &PortConfig) -> bool {
-    ports.iter().any(|own| {
-        own.publish_mode == "host"
-            && own.published_port == port.published_port
-            && (own.protocol == port.protocol || port.protocol.is_empty())
-    })
+fn number(port: &PortConfig) -> (&str, u16) {
+    (&port.protocol, port.published_port)
+}
+
+/// Whether any service, the proxy or a task in host mode needs the number of `port` on `node`.
+fn is_claimed(view: &State, node: &NodeId, port: &PortConfig) -> bool {
+    let is_same = |other: &PortConfig| number(other) == number(port);
+    let binds = |task: &Task| {
+        task.ports
+            .iter()
+            .any(|own| own.publish_mode == "host" && is_same(own))
+    };
+    let mut of_proxy = crate::http::enabled(view)
+        .into_iter()
+        .flat_map(|ingress| [ingress.settings.http_port, ingress.settings.https_port]);
+    of_proxy.any(|own| ("tcp", own) == number(port))
+        || view
+            .tasks_of_node(node)
+            .any(|task| is_desired(task) && !is_over(task) && binds(task))
+        || view
+            .services()
+            .iter()
+            .any(|service| published(service).any(is_same))
 }
 
 /// The ports that `node` opens for the service, or `None` if they are the [`published`] ones.
 pub(crate) fn choose(view: &State, service: &Service, node: &NodeId) -> Option<Vec<PortConfig>> {
     let chosen = by_version(view, service);
-    if !leaves_mesh(service) {
+    if !leaves_mesh(view, service) {
         return chosen;
     }
-    let tasks = || view.tasks_of_service(&service.id).filter(|task| is_desired(task));
-    let is_needed =
-        |port| tasks().any(|new| new.node_id == *node && !is_over(new) && binds(&new.ports, port));
-    let old = tasks().filter(|task| task.status.state == TaskState::Running);
-    let kept: BTreeMap<_, _> = old
+    let kept: BTreeMap<_, _> = view
+        .tasks_of_service(&service.id)
+        .filter(|task| task.status.state == TaskState::Running && is_desired(task))
         .flat_map(|task| &task.ports)
-        .filter(|port| port.publish_mode == "ingress" && binds(&service.endpoint.ports, port))
-        .map(|port| ((&port.protocol, port.published_port), port))
+        .filter(|port| {
+            port.publish_mode == "ingress" && published(service).all(|own| number(own) != number(port))
+        })
+        .map(|port| (number(port), port))
         .collect();
     let mut ports = chosen.unwrap_or_else(|| published(service).cloned().collect());
-    ports.extend(kept.into_values().filter(|port| !is_needed(*port)).cloned());
+    ports.extend(
+        kept.into_values()
+            .filter(|port| !is_claimed(view, node, port))
+            .cloned(),
+    );
     Some(ports)
 }
 
@@ -240,6 +264,36 @@ mod tests {
             assert_eq!(set, of_node(&view, &node), "{tasks}");
             before = (wanted, tasks);
         }
+    }
+
+    #[test]
+    fn a_removed_number_stays_open_for_old_tasks_unless_it_is_claimed() {
+        let open = |tasks: &str, state: UpdateState, other: u16| {
+            let mut view = view(&port(8007, 80), tasks);
+            let mut service = Service::clone(view.service(&"s".into()).unwrap());
+            let mut previous = service.spec.clone();
+            previous.endpoint_spec.get_or_insert_default().ports = vec![port(8006, 80)];
+            service.previous_spec = Some(previous);
+            service.update_status.get_or_insert_default().state = state;
+            let mut second = Service {
+                id: "second".into(),
+                ..Service::default()
+            };
+            second.spec.name = "second".into();
+            second.endpoint.ports.push(port(other, 80));
+            let proposal = Proposal {
+                writes: vec![Write::Create(second.into())],
+                ..Proposal::default()
+            };
+            assert!(matches!(view.apply(2, &proposal), Outcome::Applied(_)));
+            let ports = choose(&view, &service, &"b".into());
+            Some(Vec::from_iter(ports?.iter().map(|port| port.published_port)))
+        };
+        assert_eq!(open("od", UpdateState::Paused, 9000), Some(vec![8007, 8006]));
+        assert_eq!(open("od", UpdateState::Paused, 8006), Some(vec![8007]));
+        assert_eq!(open("dd", UpdateState::Updating, 9000), Some(vec![8007]));
+        assert_eq!(open("od", UpdateState::Completed, 9000), None);
+        assert_eq!(open("--", UpdateState::Updating, 9000), None);
     }
 
     #[test]

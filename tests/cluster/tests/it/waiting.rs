@@ -223,6 +223,41 @@ fn a_failed_update_keeps_the_alias_and_the_port_of_the_running_task() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_removed_port_serves_until_the_update_ends_or_another_service_takes_it() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    servers(
+        &c,
+        "web",
+        1,
+        &["--publish=8080:80", "--publish=8081:80", SHORT_GRACE],
+    );
+    let responder = |port| Some(ask(host, &host.address, port)?.rsplit(' ').next()?.to_owned());
+    let old = eventually("the port responds", SOON, || responder(8080));
+    let update = |change: &str| {
+        let words = format!("service update --update-monitor 1s {change} web");
+        let mut command = host.shoal_command(&words.split_whitespace().collect::<Vec<_>>());
+        command.output().expect("shoal runs").status.success()
+    };
+    assert!(!update("--publish-rm 80 --user typo"));
+    assert_eq!(responder(8080).as_ref(), Some(&old));
+
+    servers(&c, "other", 1, &["--publish=8081:80", SHORT_GRACE]);
+    eventually("the other service has its port", SOON, || {
+        responder(8081).filter(|name| *name != old)
+    });
+    assert_eq!(responder(8080), Some(old));
+
+    assert!(update("--user 0"));
+    eventually("the service leaves the routing mesh", SOON, || {
+        let service = host.api("GET", "/services/web", None).json();
+        service["Endpoint"]["VirtualIPs"][0].is_null().then_some(())
+    });
+    assert_eq!(responder(8080), None);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_update_names_the_hold_that_delays_it() {
     let mut c = Cluster::form(1, 1);
     let options = ["--stop-signal", "KILL", "--update-monitor", "1s"];

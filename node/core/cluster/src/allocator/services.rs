@@ -90,7 +90,7 @@ fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint
         }
     }
     // The routing mesh still serves the old tasks.
-    let kept = ingress(state).filter(|_| crate::target_ports::leaves_mesh(service));
+    let kept = ingress(state).filter(|_| crate::target_ports::leaves_mesh(state, service));
     let is_kept = |vip: &VirtualIp| kept.is_some_and(|network| network.id == vip.network);
     if wanted.mode == "dnsrr" {
         endpoint.virtual_ips.retain(is_kept);
