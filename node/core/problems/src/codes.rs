@@ -37,6 +37,7 @@ pub const UNHEALTHY: Code = Code("unhealthy", "Unhealthy", Error);
 pub const FAILED: Code = Code("failed", "Failed", Error);
 pub const START_FAILED: Code = Code("start-failed", "Cannot start", Error);
 pub const RESTARTING: Code = Code("restarting", "Restarting", Warning);
+pub const REPLICA_PAUSED: Code = Code("replica-paused", "Paused", Error);
 pub const DEAD: Code = Code("dead", "Dead", Warning);
 
 pub const PENDING: Code = Code("pending", "Pending", Warning);

@@ -74,6 +74,17 @@ impl Container<'_> {
         of_object(&self.object(), "lease", found)
     }
 
+    /// For a task's container. The pause of a commit ends by itself, and other freezes leave the phase unchanged.
+    pub fn paused(&self) -> Option<Problem> {
+        (self.state.phase == Phase::Paused && !self.state.paused_to_read).then(|| {
+            let found = Problem {
+                hint: format!("shoal unpause {:.12}", self.id),
+                ..REPLICA_PAUSED.because("this replica was paused, so its requests get no response")
+            };
+            of_object(&self.object(), "paused", found)
+        })
+    }
+
     /// For Compose's copy of a service, which runs on the data of that service's task.
     pub fn second_server(&self, reason: String) -> Problem {
         let found = Problem {

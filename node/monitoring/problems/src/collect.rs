@@ -85,6 +85,7 @@ impl ProblemService {
                 report
                     .problems
                     .extend(view.is_lease_frozen().then(|| container.frozen()));
+                report.problems.extend(container.paused());
             } else if record.owner() == Owner::User {
                 report.problems.extend(container.problem(wall));
                 let conflict = self.containers.conflict_with_task(&view);

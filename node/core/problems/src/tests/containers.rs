@@ -63,8 +63,8 @@ impl Life {
         })
     }
 
-    fn code(&self) -> String {
-        let container = Container {
+    fn container(&self) -> Container<'_> {
+        Container {
             id: "c",
             name: "c",
             stack: "",
@@ -74,8 +74,12 @@ impl Life {
             memory_limit: 0,
             interactive: false,
             is_compose_service: false,
-        };
-        let found = container
+        }
+    }
+
+    fn code(&self) -> String {
+        let found = self
+            .container()
             .problem(shoal_raft_objects::Time(self.time.0))
             .unwrap_or_default();
         assert!(!found.reason.contains("hunter2"));
@@ -128,6 +132,17 @@ fn a_restart_hides_neither_oom_kills_nor_bad_health() {
             .launch();
     }
     assert_eq!(life.code(), "unhealthy");
+}
+
+#[test]
+fn only_a_users_pause_of_a_replica_is_a_problem() {
+    let hint = |life: &mut Life| life.container().paused().map(|found| found.hint);
+    let mut life = Life::new(Policy::No);
+    let paused = life.input(Input::Pause { to_read: false });
+    assert_eq!(hint(paused).as_deref(), Some("shoal unpause c"));
+    assert_eq!(life.code(), "");
+    assert_eq!(hint(life.input(Input::Unpause)), None);
+    assert_eq!(hint(life.input(Input::Pause { to_read: true })), None);
 }
 
 #[test]

@@ -60,6 +60,22 @@ fn fill(disk: &Mounted) -> PathBuf {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_paused_replica_is_a_problem_until_its_remedy_is_applied() {
+    let c = Cluster::form(1, 1);
+    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
+    c.sleepers(0, "web", 1, &words("--constraint node.role==worker"));
+    ok(worker, &format!("pause {}", ok(worker, "ps -q").trim()));
+    await_problem(manager, "=replica-paused", true);
+    let hints = output(manager.shoal_command(&words("status --format {{.Code}}={{.Hint}}")));
+    let remedy = hints
+        .lines()
+        .find_map(|line| line.strip_prefix("replica-paused=shoal "));
+    shoal(manager, remedy.expect("a command"));
+    await_problem(manager, "=replica-paused", false);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn any_node_lists_problems_as_the_role_allows() {
     let c = Cluster::form(1, 1);
     let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
