@@ -1,10 +1,12 @@
 //! The cluster's networks on this node: what managers say of them, and up to which log index this host has applied it.
 
 mod journal;
+mod saver;
 
 use crate::executor::{Executor, TaskError};
 use journal::Journal;
 use parking_lot::Mutex;
+use saver::Saver;
 use shoal_node_core_network::overlay::{NetworkEntries, NetworkUpdate};
 use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry};
 use shoal_raft_objects::{NetworkEntry, NodeId, TaskId};
@@ -41,6 +43,16 @@ enum Pending {
     Changed(Changed),
 }
 
+impl Pending {
+    fn add_to(self, earlier: &mut Option<Self>) {
+        match (earlier, self) {
+            (Some(Self::Whole(network_entries)), Self::Changed(changed)) => merge(network_entries, changed),
+            (Some(Self::Changed(pending)), Self::Changed(changed)) => pending.extend(changed),
+            (earlier, later) => *earlier = Some(later),
+        }
+    }
+}
+
 /// In the order in which they apply.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Mark {
@@ -57,19 +69,23 @@ pub(crate) struct NetworkState {
     marks: Mutex<BTreeSet<(String, Mark)>>,
     changed: Notify,
     applied: watch::Sender<u64>,
-    /// Keeps the entries on disk, so that a restarted daemon answers names before it hears from a manager.
-    journal: Arc<Mutex<Journal>>,
+    /// The entries that were last applied, without the marks.
+    known: Mutex<NetworkEntries>,
+    /// Keeps them on disk, so that a restarted daemon answers names before it hears from a manager.
+    saver: Saver,
 }
 
 impl NetworkState {
     /// With the entries that were kept before the daemon ended.
     pub fn load(dir: &Path) -> Self {
+        let journal = Journal::open(dir);
         Self {
             heard: Mutex::default(),
             marks: Mutex::default(),
             changed: Notify::new(),
             applied: watch::Sender::new(0),
-            journal: Arc::new(Mutex::new(Journal::open(dir))),
+            known: Mutex::new(journal.network_entries().clone()),
+            saver: Saver::new(journal),
         }
     }
 
@@ -88,11 +104,8 @@ impl NetworkState {
     pub fn change(&self, changed: Changed, index: u64) {
         let mut heard = self.heard.lock();
         heard.index = Some(index);
-        match &mut heard.pending {
-            Some(Pending::Whole(network_entries)) => merge(network_entries, changed),
-            Some(Pending::Changed(pending)) => pending.extend(changed),
-            None if changed.is_empty() => {}
-            None => heard.pending = Some(Pending::Changed(changed)),
+        if !changed.is_empty() {
+            Pending::Changed(changed).add_to(&mut heard.pending);
         }
         drop(heard);
         self.changed.notify_one();
@@ -125,14 +138,12 @@ impl NetworkState {
     }
 
     /// The public key that the managers last gave out for the node.
-    pub async fn announced_key(&self, node: &NodeId) -> Option<String> {
+    pub fn announced_key(&self, node: &NodeId) -> Option<String> {
         let peer = PeerEntry {
             node: node.clone(),
             ..PeerEntry::default()
         };
-        let (key, journal) = (NetworkEntry::Peer(peer).key(), self.journal.clone());
-        let saved = tokio::task::spawn_blocking(move || journal.lock().network_entries().get(&key).cloned());
-        match &*saved.await.ok()?? {
+        match &**self.known.lock().get(&NetworkEntry::Peer(peer).key())? {
             NetworkEntry::Peer(peer) => Some(peer.key.clone()),
             _ => None,
         }
@@ -145,7 +156,7 @@ impl NetworkState {
 
     /// Applies what managers say, until `stop`.
     pub async fn run(&self, node: NodeId, executor: Arc<dyn Executor>, stop: CancellationToken) {
-        let known = self.journal.lock().network_entries().clone();
+        let known = self.known.lock().clone();
         let is_restored = !known.is_empty();
         if is_restored
             && let Err(error) = executor
@@ -232,7 +243,7 @@ impl NetworkState {
             whole => return whole,
         };
         for key in keys {
-            if let Some(saved) = self.journal.lock().network_entries().get(key) {
+            if let Some(saved) = self.known.lock().get(key) {
                 changed.entry(key.clone()).or_insert_with(|| Some(saved.clone()));
             }
         }
@@ -263,20 +274,11 @@ impl NetworkState {
             Pending::Whole(network_entries) => NetworkUpdate::Whole(node.clone(), network_entries),
             Pending::Changed(changed) => NetworkUpdate::Changed(changed),
         });
-        tokio::join!(applied, self.save(pending)).0
-    }
-
-    async fn save(&self, pending: Pending) {
-        let journal = self.journal.clone();
-        let work = move || match pending {
-            Pending::Whole(network_entries) => journal.lock().replace(network_entries),
-            Pending::Changed(changed) => journal.lock().add(changed),
-        };
-        match tokio::task::spawn_blocking(work).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "could not save the state of the cluster's networks"),
-            Err(error) => tracing::error!(%error, "could not save the state of the cluster's networks"),
+        match pending.clone() {
+            Pending::Whole(network_entries) => *self.known.lock() = network_entries,
+            Pending::Changed(changed) => merge(&mut self.known.lock(), changed),
         }
+        tokio::join!(applied, self.saver.save(pending)).0
     }
 }
 

@@ -158,7 +158,7 @@ impl Runner {
 
     /// A replica that other nodes cannot reach stays down, so that it gets no requests.
     async fn disconnection(&self, task: &Arc<Task>) -> Option<String> {
-        let announced = self.shared.networks.announced_key(&task.node_id).await;
+        let announced = self.shared.networks.announced_key(&task.node_id);
         let why = self
             .shared
             .executor

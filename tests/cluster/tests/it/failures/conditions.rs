@@ -2,6 +2,7 @@
 
 use crate::across_nodes::{name, ok};
 use crate::conditions::{await_listed, await_text};
+use crate::mesh::{ask, servers};
 use crate::slow::{delay_syncs, settled_leader, with_slow_disks};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{eventually, run_ok};
@@ -70,6 +71,26 @@ fn a_stateless_service_leaves_a_hung_disk() {
     await_listed(manager, "disk-hung", false);
     assert_eq!(c.tasks(0, "db").len(), 1);
     assert_eq!(c.pids(1).len(), 1);
+}
+
+#[test]
+#[ignore = "takes 30 s: tests/run long failures"]
+fn a_node_with_a_hung_disk_follows_the_tasks_of_others() {
+    let c = with_slow_disks(Cluster::form(1, 1));
+    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
+    c.await_ready(2);
+    servers(
+        &c,
+        "web",
+        1,
+        &["--publish=8080:80", "--constraint=node.role==manager"],
+    );
+    let visit = || ask(manager, "10.0.0.2", 8080);
+    eventually("the worker forwards requests", Duration::from_secs(15), visit);
+    delay_syncs(worker, Duration::from_secs(600));
+    ok(manager, "service update -q --force --update-monitor 1s web");
+    eventually("it forwards them to the new task", Duration::from_secs(15), visit);
+    delay_syncs(worker, Duration::ZERO);
 }
 
 #[test]
