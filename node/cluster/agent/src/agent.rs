@@ -250,6 +250,11 @@ impl Agent {
         self.managers.get().managers
     }
 
+    /// The addresses of the other managers, in the order in which to call them.
+    pub fn other_managers(&self) -> Vec<String> {
+        self.managers.candidates_for_call(None)
+    }
+
     /// The manager `node` has answered at `addr`, which may be another address than this node knows.
     pub fn found_manager(&self, node: &NodeId, addr: &str) {
         self.managers.found(node, addr);

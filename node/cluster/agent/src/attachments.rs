@@ -103,7 +103,7 @@ impl Attachments {
     {
         let mut last = String::from("no manager is known");
         let own = self.own.borrow().clone();
-        for addr in self.managers.candidates(own) {
+        for addr in self.managers.candidates_for_call(own) {
             let channel = match crate::session::channel(&self.credentials, &addr) {
                 Ok(channel) => channel,
                 Err(error) => {

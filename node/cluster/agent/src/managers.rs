@@ -61,6 +61,8 @@ pub(crate) struct Managers {
     known: watch::Sender<Known>,
     /// The address at which a manager was found last while this node had no session.
     found: watch::Sender<Option<String>>,
+    /// The manager of the present session.
+    session: watch::Sender<Option<String>>,
     /// The other manager that last refused this node's certificate.
     refuser: watch::Sender<Option<String>>,
 }
@@ -84,6 +86,7 @@ impl Managers {
             path,
             known: watch::Sender::new(known),
             found: watch::Sender::new(None),
+            session: watch::Sender::new(None),
             refuser: watch::Sender::new(None),
         }
     }
@@ -174,6 +177,17 @@ impl Managers {
         others
     }
 
+    pub fn note_session(&self, addr: Option<&str>) {
+        self.session.send_replace(addr.map(str::to_owned));
+    }
+
+    /// As `candidates`, but the session's manager comes first: it responds, while a dead one costs a call the timeout for connecting.
+    pub fn candidates_for_call(&self, own: Option<String>) -> Vec<String> {
+        let (mut candidates, session) = (self.candidates(own), self.session.borrow().clone());
+        candidates.sort_by_key(|addr| session.as_ref() != Some(addr));
+        candidates
+    }
+
     pub fn note_refusal(&self, addr: &str) {
         self.refuser.send_replace(Some(addr.to_owned()));
     }
@@ -196,6 +210,26 @@ impl Managers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_call_goes_to_the_manager_of_the_session_first() {
+        let peer = |name: &str| ManagerPeer {
+            node: NodeId::from(name),
+            addr: name.into(),
+            hostname: String::new(),
+        };
+        let all = ["a", "b", "c"];
+        let managers = Managers::load(
+            NodeId::from("me"),
+            Path::new("/nonexistent"),
+            all.map(peer).into(),
+        );
+        for addr in all.repeat(10) {
+            managers.note_session(Some(addr));
+            let order = managers.candidates_for_call(None);
+            assert_eq!((order[0].as_str(), order.len()), (addr, 3));
+        }
+    }
 
     #[test]
     fn a_renewal_asks_the_manager_that_refused_before_its_own() {

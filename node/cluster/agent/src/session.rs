@@ -116,6 +116,7 @@ impl Session {
             };
             self.connected.send_replace(false);
             self.channel.send_replace(None);
+            self.managers.note_session(None);
             dialer = match ended {
                 Ok(Some(last)) => return link.close(last).await,
                 Ok(None) => link.redial(false),
@@ -188,6 +189,7 @@ impl Session {
         self.shared.orders.begin(link.timing().grace);
         self.shared.reporter.restart();
         self.channel.send_replace(Some(link.channel.clone()));
+        self.managers.note_session(Some(&link.addr));
         self.connected.send_replace(true);
         tracing::debug!(manager = link.addr, "manager session opened");
 

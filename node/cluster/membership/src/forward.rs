@@ -46,11 +46,8 @@ pub(crate) async fn from_manager(manager: &Manager) -> Route {
     }
 }
 
-/// A worker forwards to any manager, which forwards to the leader.
+/// A worker forwards to the first manager that responds, which forwards to the leader.
 pub(crate) async fn from_worker(peers: &Peers, managers: Vec<String>) -> Route {
-    use rand::seq::SliceRandom;
-    let mut managers = managers;
-    managers.shuffle(&mut rand::rng());
     let until = Instant::now() + LEADER_TIMEOUT;
     let mut last = error::no_leader();
     loop {
@@ -84,11 +81,9 @@ pub(crate) async fn from_worker(peers: &Peers, managers: Vec<String>) -> Route {
 /// A connection that lasts as long as the manager that serves it. None if no manager offers one, as in older versions.
 pub(crate) async fn resumable(
     peers: &Peers,
-    mut managers: Vec<String>,
+    managers: Vec<String>,
     stop: &CancellationToken,
 ) -> Option<Pipe> {
-    use rand::seq::SliceRandom;
-    managers.shuffle(&mut rand::rng());
     for addr in managers {
         let peers = peers.clone();
         let connect = move || connect_cluster(peers.clone(), addr.clone());

@@ -287,10 +287,9 @@ impl Membership {
 
     /// The addresses of the other managers.
     pub(super) fn other_managers(&self) -> Vec<String> {
-        let me = self.credentials.identity().node;
-        let managers = self.agent().map(|a| a.managers()).unwrap_or_default();
-        let others = managers.into_iter().filter(|manager| manager.node != me);
-        others.map(|manager| manager.addr).collect()
+        self.agent()
+            .map(|agent| agent.other_managers())
+            .unwrap_or_default()
     }
 
     /// Stops the manager and starts it again from what is on the disk.

@@ -315,11 +315,7 @@ impl Forwarding for Swarm {
             if membership.manager().is_some() {
                 return Route::Local;
             }
-            let managers = membership
-                .agent()
-                .map(|agent| agent.managers())
-                .unwrap_or_default();
-            let managers = managers.into_iter().map(|m| m.addr).collect();
+            let managers = membership.other_managers();
             if let Some(pipe) = forward::resumable(&membership.peers, managers, &membership.stop).await {
                 return Route::Remote(Box::new(pipe));
             }

@@ -119,7 +119,7 @@ impl Creator {
         let networks = match pod {
             Some(_) => BTreeMap::new(),
             None => {
-                self.endpoints(networks(&host_config.network_mode, endpoints))
+                self.endpoints(networks(&host_config.network_mode, endpoints), of_task)
                     .await?
             }
         };
@@ -294,12 +294,21 @@ impl Creator {
     async fn endpoints(
         &self,
         asked: BTreeMap<String, Option<EndpointSettings>>,
+        of_task: bool,
     ) -> Result<BTreeMap<String, EndpointSettings>> {
         let mut out = BTreeMap::new();
         for (name, asked) in asked {
             let asked = shoal_node_networks::requested_endpoint(asked.unwrap_or_default());
-            // One that is not there yet may be when the container starts.
-            let network = self.networks.find_any(&name).await.ok();
+            let network = match of_task {
+                // The managers have chosen its addresses on their networks, and a dead one must not delay it.
+                true => self
+                    .networks
+                    .find(&name)
+                    .ok()
+                    .filter(|own| own.driver != shoal_node_networks::Driver::Overlay),
+                // One that is not there yet may be when the container starts.
+                false => self.networks.find_any(&name).await.ok(),
+            };
             shoal_node_networks::check_endpoint(&asked, network.as_ref())
                 .map_err(|e| e.context(format!("invalid config for network {name}")))?;
             out.insert(network.map_or(name, |network| network.name), asked);
