@@ -7,6 +7,7 @@ use super::requests::DEFAULT_PATH;
 use crate::error::{Result, invalid, rejected};
 use crate::runtimes;
 use crate::state::Record;
+use shoal_api_types::mount::MountType;
 use shoal_node_core_host::{binds, users};
 use shoal_node_drivers_archive::within;
 use shoal_node_os::layers::Layers;
@@ -33,8 +34,13 @@ impl Preparer {
             && host.resources.device_requests.is_empty()
             && matches!(runtimes::find(&self.settings.get(), &host.runtime), Ok(None));
         if is_plain && let Source::Layers(layers) = &source {
-            let mounts = record.mounts.iter().map(|mount| mount.point.destination.as_str());
-            let covered: Vec<&str> = mounts
+            let mounts = |is_tmpfs: bool| {
+                let points = record.mounts.iter().map(|mount| &mount.point);
+                let points = points.filter(move |point| (point.kind == MountType::Tmpfs) == is_tmpfs);
+                points.map(|point| point.destination.as_str())
+            };
+            let emptied: Vec<&str> = mounts(true).collect();
+            let covered: Vec<&str> = mounts(false)
                 .chain(supplied.iter().map(String::as_str))
                 .chain(PROVIDED)
                 .collect();
@@ -50,6 +56,7 @@ impl Preparer {
                 search: search.unwrap_or(DEFAULT_PATH),
                 working_dir: &config.working_dir,
                 covered: &covered,
+                emptied: &emptied,
             };
             files.check_program(&record.path).map_err(invalid)?;
         }
@@ -64,6 +71,8 @@ struct Files<'a> {
     search: &'a str,
     working_dir: &'a str,
     covered: &'a [&'a str],
+    /// The mount points of tmpfs file systems.
+    emptied: &'a [&'a str],
 }
 
 impl Files<'_> {
@@ -89,7 +98,10 @@ impl Files<'_> {
         };
         paths.retain(|path| {
             let path = self.own(path);
-            path.is_none_or(|path| !matches!(self.layers.missing(&path), Ok(Some(_))))
+            path.is_none_or(|path| {
+                !matches!(self.layers.missing(&path), Ok(Some(_)))
+                    && self.is_under(self.emptied, &path) != Some(true)
+            })
         });
         paths
     }
@@ -139,17 +151,22 @@ impl Files<'_> {
             true => path.to_owned(),
             false => format!("/{}/{path}", self.working_dir),
         };
-        let resolved = self.layers.resolve(&path).ok()?;
+        (!self.is_under(self.covered, &path)?).then_some(path)
+    }
+
+    /// `None` if the path cannot be resolved.
+    fn is_under(&self, mounts: &[&str], path: &str) -> Option<bool> {
+        let resolved = self.layers.resolve(path).ok()?;
         let covers = |mount: &&str| {
             let mount = binds::clean(&format!("/{mount}"));
             // A mount point may be reached by a link too.
-            within(&binds::clean(&path), &mount)
+            within(&binds::clean(path), &mount)
                 || self
                     .layers
                     .resolve(&mount)
                     .is_ok_and(|target| within(&resolved, &target))
         };
-        (!self.covered.iter().any(covers)).then_some(path)
+        Some(mounts.iter().any(covers))
     }
 }
 
@@ -178,6 +195,8 @@ mod tests {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).unwrap();
         }
         std::fs::write(root.path().join("usr/bin/plain"), "#!/bin/sh\n").unwrap();
+        std::fs::create_dir(root.path().join("run")).unwrap();
+        std::fs::copy(root.path().join("usr/bin/good"), root.path().join("run/app")).unwrap();
         let layers = Layers::open([root.path()]).unwrap();
         for (name, mount, passes) in [
             ("sh", "/other", true),
@@ -200,6 +219,8 @@ mod tests {
             ("no-bash", "/other", false),
             ("in-opt", "/other", false),
             ("in-opt", "/opt", true),
+            ("/run/app", "/other", false),
+            ("/run/app", "/run/app", true),
         ] {
             let files = Files {
                 layers: &layers,
@@ -207,6 +228,7 @@ mod tests {
                 search: "/sbin:/bin",
                 working_dir: "/usr",
                 covered: &[mount],
+                emptied: &["/run"],
             };
             let checked = files.check_program(name);
             assert_eq!(checked.is_ok(), passes, "{name} with {mount}");
