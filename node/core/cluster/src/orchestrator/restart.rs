@@ -68,11 +68,13 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
             Departure::AwaitsNode => continue,
             Departure::Done => {}
         }
-        if evicted.is_some() || has_stand_in(scene, service, slot, old) {
+        let state = scene.draft.state();
+        let interim = version::during_download(state, service, old).filter(|_| allowed(old));
+        if evicted.is_some() || (interim.is_none() && has_stand_in(scene, service, slot, old)) {
             continue;
         }
-        if let Some(earlier) = version::after_failed_start(scene.draft.state(), service, old) {
-            // The delay and the attempts belong to the version that failed.
+        if let Some(earlier) = interim.or_else(|| version::after_failed_start(state, service, old)) {
+            // A delay belongs to a version that failed, and would let a staged successor take the replica.
             let mut new = task::new(&earlier, old.slot, global_node(old), scene.wall(), scene.ids);
             order::hold_back(scene.draft.state(), &mut new);
             scene.draft.create_task(new);

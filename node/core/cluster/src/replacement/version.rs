@@ -5,10 +5,11 @@
 
 use super::pair::{is_serving, predecessor};
 use crate::constraint;
+use crate::images::ahead;
 use crate::orchestrator::depends::{has_hold_status, is_any_unfinished};
 use crate::orchestrator::{global, is_dirty, replica_tasks, update};
 use crate::status::text::{self, never_ran};
-use crate::task::{by_age, is_on_lost_node, is_wanted, version_of, was_stopped};
+use crate::task::{by_age, ended_by_itself, is_on_lost_node, is_wanted, version_of, was_stopped};
 use shoal_raft_objects::service::{ModeKind, UpdateState};
 use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState};
 use shoal_raft_store::State;
@@ -45,6 +46,25 @@ pub(crate) fn after_failed_start(state: &State, service: &Service, failed: &Task
         return None;
     }
     last_replaced(state, service, failed).map(|old| version_of(service, old))
+}
+
+/// The version of `ended`, if it has crashed before its successor's node has the update's image.
+///
+/// A replica returns once in each update, so that a fix still replaces a version that keeps crashing.
+pub(crate) fn during_download(state: &State, service: &Service, ended: &Task) -> Option<Service> {
+    let status = service.update_status.as_ref();
+    let is_updating = status.is_none_or(|status| status.state == UpdateState::Updating);
+    let is_first_crash =
+        ended_by_itself(ended) && !never_ran(ended) && ended.meta.version < service.meta.version;
+    let successor = replica_tasks(state, ended).find(|new| new.id != ended.id && is_wanted(new));
+    let is_staged = |new: &Arc<Task>| new.desired == TaskState::Ready && new.status.state < TaskState::Ready;
+    let node = successor.and_then(|new| state.node(&new.node_id));
+    let node = node.or_else(|| state.node(&ended.node_id))?;
+    (is_updating
+        && is_first_crash
+        && successor.is_none_or(is_staged)
+        && ahead::is_lacking(service, ended, node))
+    .then(|| version_of(service, ended))
 }
 
 /// The last task of the replica of `any` whose program ran, if an unfinished update has stopped it.

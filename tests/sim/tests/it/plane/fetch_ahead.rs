@@ -133,6 +133,42 @@ fn a_stalled_node_is_last_and_meets_the_deadline() {
 }
 
 #[test]
+fn a_replica_that_crashes_during_the_download_returns_with_its_version() {
+    let cases = [
+        "replicas=1",
+        "replicas=1 order=start-first",
+        "replicas=1 volume=data",
+        "mode=global",
+        "mode=global order=start-first",
+    ];
+    for (nodes, case) in [1, 3]
+        .into_iter()
+        .flat_map(|nodes| cases.map(|case| (nodes, case)))
+    {
+        let mut world = deploy(World::new(1, nodes), case);
+        let replicas = running(&world);
+        play(&mut world, "update web image=large; run 3s; crash web; run 3s");
+        assert_eq!(running(&world), replicas, "{nodes} nodes, {case}");
+        perform(&mut world, "run 30s");
+        let outcome = (message(&world), running(&world));
+        assert_eq!(outcome, ("update completed".into(), replicas), "{case}");
+    }
+}
+
+#[test]
+fn a_fix_replaces_a_version_that_crashes_again_during_the_download() {
+    let mut world = deploy(World::new(1, 1), "replicas=1");
+    play(&mut world, "update web image=large; run 2s; crash web; run 3s");
+    play(&mut world, "crash web; run 3s");
+    assert_eq!(running(&world), 0, "the download takes 10 s");
+    perform(&mut world, "run 5s");
+    assert_eq!(
+        (message(&world).as_str(), running(&world)),
+        ("update completed", 1)
+    );
+}
+
+#[test]
 fn a_dead_node_holds_up_no_update() {
     let mut world = deploy(World::new(1, 4), "replicas=4");
     play(&mut world, "update web image=large; kill n4; run 60s");
