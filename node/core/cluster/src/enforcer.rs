@@ -3,7 +3,7 @@
 use crate::draft::Draft;
 use crate::node_loss::Policy;
 use crate::orchestrator::update;
-use crate::replacement::{leaves_hung_disk, lost};
+use crate::replacement::{leaves_faulty_disk, lost};
 use crate::scheduler::filter::disk;
 use crate::scheduler::fit;
 use crate::step::earliest;
@@ -43,7 +43,7 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::Moved)
     } else if task.slot != 0
         && node.status.state == NodeState::Ready
-        && ((is_unstarted && should_avoid_disk(state, task)) || leaves_hung_disk(state, task))
+        && ((is_unstarted && should_avoid_disk(state, task)) || leaves_faulty_disk(state, task))
     {
         Some(StopReason::NodeCondition)
     } else if !is_assigned(task)
@@ -80,7 +80,7 @@ pub(crate) fn is_off_its_data(state: &State, task: &Task) -> bool {
 }
 
 /// Whether its node's disk is hung, or is full while the replica has another node to go to.
-fn should_avoid_disk(state: &State, task: &Task) -> bool {
+pub(crate) fn should_avoid_disk(state: &State, task: &Task) -> bool {
     let node = state
         .node(&task.node_id)
         .filter(|node| disk::fault(node).is_some());

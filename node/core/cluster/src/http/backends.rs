@@ -2,9 +2,8 @@
 
 use super::claims::is_routed;
 use super::proxies::proxy_nodes;
-use crate::network_entries::health;
+use crate::network_entries::is_avoided;
 use crate::task::{is_desired, is_over};
-use shoal_node_core_network::overlay::is_impaired;
 use shoal_raft_objects::ingress_entry::{BackendEntry, BackendState};
 use shoal_raft_objects::labels::{self, HTTP_HOST, HTTP_PORT, HTTP_PROTOCOL};
 use shoal_raft_objects::{Network, NodeId, NodeState, Service, Task, TaskState};
@@ -35,7 +34,7 @@ pub fn backend(state: &State, task: &Task) -> Option<BackendEntry> {
         protocol: labels::http_protocol(&task.service.labels).ok()?,
         state: match is_desired(task) {
             false => BackendState::Draining,
-            true if is_impaired(&health(node)) => BackendState::Fallback,
+            true if is_avoided(node) => BackendState::Fallback,
             true => BackendState::Ready,
         },
     })

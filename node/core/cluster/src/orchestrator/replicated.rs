@@ -52,8 +52,8 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
     earliest(drain_at, earliest(update_at, restart_at))
 }
 
-/// The slots that stay and those that are too many. Slots that run nothing go first, then those on nodes that have
-/// most replicas, so what stays is spread evenly.
+/// The slots that stay and those that are too many. Slots that run nothing go first, then those that get no requests,
+/// then those on nodes that have most replicas, so what stays is spread evenly.
 fn keep(state: &State, slots: Vec<Slot>, service: &Service, replicas: u64) -> (Vec<Slot>, Vec<Slot>) {
     let mut counted: Vec<Slot> = slots.into_iter().filter(|slot| slot.counts(service)).collect();
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
@@ -67,7 +67,8 @@ fn keep(state: &State, slots: Vec<Slot>, service: &Service, replicas: u64) -> (V
         task::is_on_lost_node(state, task) || (is_updating && task.restarts > 0 && !is_old(task))
     };
     let is_idle = |slot: &Slot| !slot.is_running() || slot.wanted().all(|task| is_unsafe(task));
-    counted.sort_by_key(|slot| (is_idle(slot), slot.number));
+    let class = |slot: &Slot| (is_idle(slot), slot.is_avoided(state));
+    counted.sort_by_key(|slot| (class(slot), slot.number));
     let mut on_node: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut ranked: Vec<_> = counted
         .into_iter()
@@ -79,7 +80,7 @@ fn keep(state: &State, slots: Vec<Slot>, service: &Service, replicas: u64) -> (V
                 .unwrap_or_default();
             let nth = on_node.entry(node).or_default();
             *nth += 1;
-            ((is_idle(&slot), *nth, slot.number), slot)
+            ((class(&slot), *nth, slot.number), slot)
         })
         .collect();
     ranked.sort_by_key(|(rank, _)| *rank);

@@ -1,6 +1,7 @@
 //! One replica: a slot of a replicated service or a node of a global one, with its tasks past and present.
 
 use super::restart;
+use crate::network_entries::is_avoided;
 use crate::task::{by_age, is_over, is_wanted, was_stopped};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{NodeId, Service, ServiceId, Task, TaskState};
@@ -70,6 +71,14 @@ impl Slot {
 
     pub fn is_running(&self) -> bool {
         self.wanted().any(|task| task.status.state == TaskState::Running)
+    }
+
+    /// Whether it gets requests only if no other replica can take them.
+    pub(crate) fn is_avoided(&self, state: &State) -> bool {
+        let mut serving = self
+            .wanted()
+            .filter(|task| task.status.state == TaskState::Running);
+        serving.all(|task| state.node(&task.node_id).is_none_or(|node| is_avoided(node)))
     }
 
     /// It counts as one of the replicas: something is wanted in it, or it has ended and, by its restart policy, is

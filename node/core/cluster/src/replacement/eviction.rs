@@ -1,4 +1,4 @@
-//! Replaces the serving tasks of a node that is drained, no longer meets their constraints, or has a hung disk.
+//! Replaces the serving tasks of a node that is drained, no longer meets their constraints, or has a hung or full disk.
 
 use super::pair::{can_stage, is_serving};
 use super::{confirm, lost, overlap, request, shut_down, version};
@@ -54,24 +54,32 @@ fn can_await_successor(state: &State, old: &Task) -> bool {
         && can_stage(state, old, old)
 }
 
-/// Whether a serving task leaves its hung disk, because its service serves from no other. It may be unharmed, so it only
+/// Whether a serving task leaves its hung or full disk, because its service serves from no other. It may be unharmed, so it only
 /// leaves for a successor that serves.
-pub(crate) fn leaves_hung_disk(state: &State, old: &Task) -> bool {
+pub(crate) fn leaves_faulty_disk(state: &State, old: &Task) -> bool {
+    let is_faulty = |task: &Task| {
+        state
+            .node(&task.node_id)
+            .is_some_and(|node| disk::fault(node).is_some())
+    };
     let serves_elsewhere = |task: &Task| {
         is_serving(task)
-            && state
-                .node(&task.node_id)
-                .is_some_and(|node| node.is_in_service() && !disk::is_hung(node))
+            && !is_faulty(task)
+            && state.node(&task.node_id).is_some_and(|node| node.is_in_service())
     };
     // A replacement that has begun is completed, although its successor or another replica's now serves.
     let is_successor =
         |new: &Task| new.id != old.id && is_wanted(new) && new.spec_version == old.spec_version;
-    overlap::overlaps_on_hung_disk(state, old)
+    let is_needed = || {
+        !state
+            .tasks_of_service(&old.service_id)
+            .any(|task| serves_elsewhere(task))
+            && enforcer::should_avoid_disk(state, old)
+    };
+    is_faulty(old)
+        && overlap::may_run_beside(state, old)
         && can_await_successor(state, old)
-        && (replica_tasks(state, old).any(|new| is_successor(new))
-            || !state
-                .tasks_of_service(&old.service_id)
-                .any(|task| serves_elsewhere(task)))
+        && (replica_tasks(state, old).any(|new| is_successor(new)) || is_needed())
 }
 
 pub(crate) enum Departure {

@@ -18,7 +18,7 @@ mod pair;
 mod stop;
 pub(crate) mod version;
 
-pub(crate) use eviction::{Departure, Drains, awaits_successor, depart, evict, leaves_hung_disk};
+pub(crate) use eviction::{Departure, Drains, awaits_successor, depart, evict, leaves_faulty_disk};
 pub(crate) use overlap::starts_first;
 pub(crate) use pair::{is_serving, is_staged, outgoing, predecessor};
 pub(crate) use stop::{Cause, retire};

@@ -3,9 +3,9 @@
 //! The less a user has asked for it, the more forbids it. Host ports and resources are a matter of `scheduler::fit`.
 
 use crate::node_loss::{self, Policy};
-use crate::orchestrator::{rebalance, update};
+use crate::orchestrator::{rebalance, replica_tasks, update};
 use crate::scheduler::filter::disk;
-use crate::task::is_desired;
+use crate::task::{is_assigned, is_desired, is_wanted};
 use crate::volumes;
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, run_options};
@@ -19,7 +19,7 @@ pub(crate) fn starts_first(state: &State, old: &Task) -> bool {
     state.service(&old.service_id).is_some_and(|service| {
         let is_requested = update::UpdatePolicy::of(service).start_first
             || rebalance::handover(service).is_some_and(|handover| handover.old == old.id);
-        (is_requested || overlaps_on_hung_disk(state, old))
+        (is_requested || overlaps_on_hung_disk(state, old) || overlaps_on_full_disk(state, old))
             && !has_fixed(&old.spec)
             && !has_fixed(&service.spec.task_template)
             && old.lease.is_none()
@@ -47,6 +47,16 @@ pub(super) fn allows_second(state: &State, service: &Service, task: &Task) -> bo
 /// Whether `old` is on a hung disk, where its stop may never end, and its successor may run beside it.
 pub(super) fn overlaps_on_hung_disk(state: &State, old: &Task) -> bool {
     state.node(&old.node_id).is_some_and(|node| disk::is_hung(node)) && may_run_beside(state, old)
+}
+
+/// Whether `old` is on a full disk, and has a successor on another node that may run beside it.
+fn overlaps_on_full_disk(state: &State, old: &Task) -> bool {
+    let is_elsewhere = |new: &Task| is_wanted(new) && is_assigned(new) && new.node_id != old.node_id;
+    state
+        .node(&old.node_id)
+        .is_some_and(|node| disk::fault(node).is_some())
+        && replica_tasks(state, old).any(|new| is_elsewhere(new) && new.spec_version == old.spec_version)
+        && may_run_beside(state, old)
 }
 
 /// Whether a successor may start unasked while `old` may still run.

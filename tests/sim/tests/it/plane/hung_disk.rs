@@ -1,9 +1,10 @@
-//! Serving tasks on a node whose disk hangs.
+//! Serving tasks on a node whose disk hangs or is full.
 
 use super::node_loss::{cluster, containers, play, report, spread};
 use super::{unreliable, watch};
 use shoal_node_core_cluster::is_desired;
-use shoal_raft_objects::ConditionKind::DiskHung;
+use shoal_raft_objects::ConditionKind::{DiskFull, DiskHung};
+use shoal_raft_objects::Task;
 use shoal_tests_sim::plane::world::World;
 
 /// Two nodes, with every task of `web` on n1.
@@ -25,7 +26,7 @@ fn desired(world: &World) -> usize {
 
 #[test]
 fn a_stateless_service_leaves_without_a_gap() {
-    for seed in 0..10 {
+    for (seed, fault) in (0..10).flat_map(|seed| [(seed, DiskHung), (seed, DiskFull)]) {
         for options in [
             "replicas=1",
             "replicas=1 port=80",
@@ -34,7 +35,7 @@ fn a_stateless_service_leaves_without_a_gap() {
         ] {
             let mut world = on_first_node(unreliable(seed, 2), options);
             let replicas = containers(&world).len();
-            report(&mut world, "n1", DiskHung);
+            report(&mut world, "n1", fault);
             watch(&mut world, 20, |world| {
                 assert!(containers(world).len() >= replicas, "{seed}: {options}")
             });
@@ -57,6 +58,39 @@ fn a_service_that_may_not_overlap_stays() {
         report(&mut world, "n1", DiskHung);
         play(&mut world, "run 400s");
         assert_eq!((containers(&world), desired(&world)), (before, 1), "{options}");
+    }
+}
+
+#[test]
+fn a_service_on_a_full_disk_gets_no_successor_that_fits_nowhere() {
+    let mut world = on_first_node(World::new(1, 2), "constraint=node.hostname==n1");
+    let before = containers(&world);
+    report(&mut world, "n1", DiskFull);
+    play(&mut world, "run 400s");
+    assert_eq!((containers(&world), desired(&world)), (before, 1));
+}
+
+#[test]
+fn the_replica_that_gets_the_requests_is_removed_and_updated_last() {
+    for (node, fault) in ["n1", "n2"]
+        .into_iter()
+        .flat_map(|node| [(node, DiskHung), (node, DiskFull)])
+    {
+        for change in ["replicas=1", "image=slow"] {
+            let mut world = cluster(
+                3,
+                "pause n3; create web replicas=2 parallelism=1; run 2s; activate n3",
+            );
+            let is_healthy = |task: &&std::sync::Arc<Task>| task.node_id.as_str() != node;
+            let healthy = world.state.tasks().iter().find(is_healthy).unwrap().id.clone();
+            report(&mut world, node, fault);
+            play(&mut world, &format!("run 1s; update web {change}; run 3s"));
+            let task = world.state.task(&healthy);
+            assert!(
+                task.is_some_and(|task| is_desired(task)),
+                "{node}, {fault:?}, {change}"
+            );
+        }
     }
 }
 

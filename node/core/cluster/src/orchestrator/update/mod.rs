@@ -132,8 +132,16 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         stop(scene, service, &policy, cause);
         return None;
     }
-    // What does not run loses nothing by being replaced first. A successor that may be stuck would hold its lane, so it is last.
-    dirty.sort_by_cached_key(|slot| (slot.is_running(), is_on_closed_node(state, slot), slot.number));
+    // What gets no requests loses nothing by being replaced first. A successor that may be stuck would hold its lane, so it is last.
+    dirty.sort_by_cached_key(|slot| {
+        let is_spared = slot.is_avoided(state) && slot.wanted().all(|old| fit::elsewhere(state, old));
+        (
+            slot.is_running(),
+            !is_spared,
+            is_on_closed_node(state, slot),
+            slot.number,
+        )
+    });
     for slot in dirty
         .into_iter()
         .take(policy.lanes.saturating_sub(progress.busy_lanes))
