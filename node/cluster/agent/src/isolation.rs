@@ -67,6 +67,14 @@ impl Isolation {
         self.waiting.lock().clear();
     }
 
+    /// A manager that cannot commit counts as none.
+    pub fn set_stalled(&self, is_stalled: bool) {
+        match is_stalled {
+            true => self.begin_search(Duration::ZERO),
+            false => self.end_search(),
+        }
+    }
+
     /// A manager without a quorum accepts no session, so that case is included.
     pub fn is_isolated(&self) -> bool {
         self.search

@@ -133,7 +133,8 @@ impl<'a> Conversation<'a> {
                         .apply(update.complete, std::mem::take(&mut self.ingress));
                 }
             }
-            Some(from_manager::Message::Alive(_)) | None => {}
+            Some(from_manager::Message::Alive(alive)) => session.shared.isolation.set_stalled(alive.stalled),
+            None => {}
         }
         Ok(())
     }

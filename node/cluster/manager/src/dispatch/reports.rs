@@ -7,7 +7,7 @@ use crate::ledger::{Ledger, WriteError};
 use parking_lot::Mutex;
 use shoal_node_core_cluster::reports::Batch;
 use shoal_raft_objects::{NodeId, Proposal, TaskId, TaskStatus, Time, Write};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -15,10 +15,14 @@ use tokio_util::sync::CancellationToken;
 const GATHER: Duration = Duration::from_millis(5);
 /// Before a batch that could not be written is tried again.
 const RETRY: Duration = Duration::from_millis(100);
+/// As long as a node searches for a manager before it restarts containers by itself.
+const STALLED_AFTER: Duration = Duration::from_secs(8);
 
 #[derive(Default)]
 pub(crate) struct Reports {
     batch: Mutex<Batch>,
+    /// Since when statuses are being written without success.
+    writing: Mutex<Option<Instant>>,
     wake: Notify,
 }
 
@@ -33,6 +37,13 @@ impl Reports {
         }
     }
 
+    /// A sole manager keeps its sessions while its disk hangs, but replaces no task.
+    pub fn is_stalled(&self) -> bool {
+        self.writing
+            .lock()
+            .is_some_and(|since| since.elapsed() >= STALLED_AFTER)
+    }
+
     pub async fn run(&self, ledger: Ledger, stop: CancellationToken) {
         let mut wake_at: Option<Time> = None;
         loop {
@@ -43,6 +54,7 @@ impl Reports {
             }
             let decision = self.batch.lock().take(ledger.now());
             wake_at = decision.wake_at;
+            self.writing.lock().get_or_insert_with(Instant::now);
             let written = decision.proposals.iter().map(|p| ledger.propose(p));
             let outcomes = tokio::select! {
                 () = stop.cancelled() => return,
@@ -66,6 +78,8 @@ impl Reports {
             if failed {
                 tokio::time::sleep(RETRY).await;
                 self.wake.notify_one();
+            } else {
+                *self.writing.lock() = None;
             }
         }
     }

@@ -205,7 +205,8 @@ impl Session {
         self.manager.heartbeats.heard(&node);
         match message.message {
             Some(from_agent::Message::Heartbeat(_)) => {
-                self.send(from_manager::Message::Alive(Alive {})).await?;
+                let stalled = self.manager.reports.is_stalled();
+                self.send(from_manager::Message::Alive(Alive { stalled })).await?;
             }
             Some(from_agent::Message::Statuses(statuses)) => {
                 for report in statuses.statuses {

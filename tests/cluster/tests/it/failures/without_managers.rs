@@ -2,6 +2,7 @@
 
 use crate::across_nodes::{has, ok, words};
 use crate::mesh::{ask, exec, get, resolve, servers};
+use crate::slow::{delay_syncs, with_slow_disks};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, binary, eventually, run_ok};
 use std::collections::BTreeSet;
@@ -83,6 +84,23 @@ fn assert_kept(c: &mut Cluster) {
     assert_eq!(c.tasks(0, "web").len(), 2);
     let after = c.pids(1);
     assert!(before.iter().all(|(id, pid)| after.get(id) == Some(pid)));
+}
+
+#[test]
+#[ignore = "takes half a minute"]
+fn a_node_restarts_a_container_while_the_only_managers_disk_hangs() {
+    let c = with_slow_disks(Cluster::form(1, 1));
+    c.await_ready(2);
+    sleeper(&c, "db", "--mount src=data,dst=/data");
+    delay_syncs(&c.hosts[0], Duration::from_secs(600));
+    let crashed = crash(&c.hosts[1], "db");
+    await_restart(&c.hosts[1], &crashed);
+    delay_syncs(&c.hosts[0], Duration::ZERO);
+    eventually("the reported end leads to a new task", LIMIT, || {
+        let containers = running(&c.hosts[1], "db");
+        assert!(containers.len() <= 1, "two servers use one volume");
+        containers.into_iter().find(|id| *id != crashed.0)
+    });
 }
 
 #[test]
