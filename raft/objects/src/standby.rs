@@ -35,6 +35,9 @@ pub struct Standby {
     /// Those of the last point. A source that does not continue them is not copied.
     pub identities: BTreeMap<String, VolumeIdentity>,
     pub owner_problem: Option<StandbyProblem>,
+    /// Until a user decides, the owner counts as behind. It changes only with `owner_problem`, which 0.4.0 knows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rival: Option<Rival>,
     /// Containers on the owner that are no tasks and can write to the volumes.
     pub plain_writers: Vec<String>,
     pub retired: Vec<Retirement>,
@@ -162,6 +165,14 @@ impl VolumeVersion {
         let is_same = self.created_at == newest.created_at && newest.sequence >= 3;
         !self.created_at.is_empty() && (is_same || self.created_at < newest.created_at)
     }
+}
+
+/// The owner of a later epoch than the record's, as only a restricted worker has reported.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rival {
+    pub node: NodeId,
+    pub epoch: u64,
 }
 
 /// An earlier owner, whose data has the writes that a promotion lost.

@@ -67,6 +67,8 @@ pub struct StandbyReport {
     pub epoch: u64,
     pub generation: u64,
     pub duty: Duty,
+    /// That of the order. Empty from 0.4.0.
+    pub peer: NodeId,
     /// For `Receive` and `Fence`: the last committed point.
     pub point: Option<Point>,
     /// At least the time since the point's capture, by this node's boot clock. Unknown after a reboot.
@@ -93,6 +95,7 @@ impl StandbyOrder {
             epoch: self.epoch,
             generation: self.generation,
             duty: self.duty,
+            peer: self.peer.clone(),
             ..StandbyReport::default()
         }
     }

@@ -134,7 +134,7 @@ impl Supervisor {
             if orders.iter().any(|order| order.id == own.id) {
                 tracing::warn!(
                     replica = own.name,
-                    "the managers have forgotten that this node has the replica's newest data"
+                    "the managers have forgotten which node has the replica's newest data"
                 );
                 orders.retain(|order| order.id != own.id);
                 orders.push(own);

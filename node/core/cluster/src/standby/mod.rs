@@ -197,6 +197,7 @@ fn remove(record: &mut Standby) {
 /// Begins an epoch, which voids the orders and the points of the last one.
 fn set_owner(record: &mut Standby, node: NodeId) {
     (record.owner, record.phase, record.owner_problem) = (node, Phase::Copying, None);
+    record.rival = None;
     record.plain_writers.clear();
     record.epoch += 1;
 }

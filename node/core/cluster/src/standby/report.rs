@@ -12,14 +12,14 @@ use shoal_raft_store::State;
 const TEXT_MAX: usize = 1_000;
 const LIST_MAX: usize = 32;
 
-/// Returns no writes if the report has no news, or concerns an order that `node` does not have in `state`. Only an owner's
+/// Returns no writes if the report has no news, or concerns an order that `node` does not have in `state`. Only an
 /// order of a later epoch counts without one.
 pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) -> Vec<Write> {
     let Some(stored) = state.standby(&report.id) else {
         return Vec::new();
     };
-    if forgotten::is_claim(stored, node, report) {
-        return forgotten::settle(state, stored, node, report, now);
+    if let Some(claim) = forgotten::claim(stored, node, report) {
+        return forgotten::settle(state, stored, node, (claim, report.generation), now);
     }
     let mut orders = orders::of_record(state, stored, node).into_iter();
     let key = (report.epoch, report.generation, report.duty);
@@ -28,6 +28,7 @@ pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) ->
     };
     let (mut record, mut writes) = (Standby::clone(stored), Vec::new());
     match report.duty {
+        Duty::Send if record.rival.is_some() => {}
         Duty::Send => {
             record.owner_problem = problem(report);
             record.plain_writers = report

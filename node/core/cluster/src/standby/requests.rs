@@ -1,8 +1,8 @@
 //! Users' requests. Each returns the writes of one proposal, or the reason for its refusal.
 
 use super::{
-    choice, is_disk_dead, is_lost, is_source_broken, members, moves_of, node_name, promotion, refusal,
-    remove, set_owner, status, update,
+    choice, forgotten, is_disk_dead, is_lost, is_source_broken, members, moves_of, node_name, promotion,
+    refusal, remove, set_owner, status, update,
 };
 use crate::data::{has_data, node_or_removed};
 use shoal_api_types::labels::STANDBY;
@@ -75,16 +75,32 @@ pub fn promote(
     if cause == FenceCause::DataLost && moves_of(state, stored).next().is_some() {
         return Err("the data is being moved: wait for that, or cancel the move".into());
     }
-    promotion.target = refusal::check(state, stored)?.0.node.clone();
-    promotion.response.warnings = warnings(state, stored, &promotion.target);
-    let mut record = Standby::clone(stored);
-    match &mut record.phase {
-        Phase::Fencing(fence) => fence.cause = cause,
-        _ => promotion::fence(state, &mut record, cause, Duration::ZERO),
+    let (mut record, mut writes) = (Standby::clone(stored), Vec::new());
+    if let Some(rival) = &stored.rival {
+        let (response, node) = (&mut promotion.response, node_name(state, &rival.node));
+        (response.standby.standby, response.standby.point) = (node.to_owned(), None);
+        response.warnings.push(format!(
+            "the managers cannot verify that {node} has newer data, and it gets the service's secrets"
+        ));
+        if is_lost(state, &rival.node) {
+            response
+                .warnings
+                .push(format!("{node} is down, so the replica will wait for it"));
+        }
+        promotion.target = rival.node.clone();
+        writes = forgotten::accept(state, &mut record, rival, now);
+    } else {
+        promotion.target = refusal::check(state, stored)?.0.node.clone();
+        promotion.response.warnings = warnings(state, stored, &promotion.target);
+        match &mut record.phase {
+            Phase::Fencing(fence) => fence.cause = cause,
+            _ => promotion::fence(state, &mut record, cause, Duration::ZERO),
+        }
     }
-    promotion
-        .writes
-        .extend((!request.dry_run).then(|| update(record)));
+    writes.push(update(record));
+    if !request.dry_run {
+        promotion.writes = writes;
+    }
     Ok(promotion)
 }
 
@@ -134,7 +150,10 @@ pub fn reset(state: &State, service: &str, slot: Option<u64>) -> Result<Vec<Writ
         }
         record.identities.clear();
         record.volumes.retain(|name| has_data(state, name, &stored.owner));
-        set_owner(&mut record, stored.owner.clone());
+        match &stored.rival {
+            Some(rival) => forgotten::reject(&mut record, rival),
+            None => set_owner(&mut record, stored.owner.clone()),
+        }
         if !is_unused {
             record.replaced = record.epoch;
         }

@@ -28,17 +28,21 @@ impl Peer {
     }
 }
 
-/// Whether `saved` makes this node an owner, and `received` does not show that the managers still know its epoch. It may then be
-/// the only evidence of a promotion, so the node reports it first, and follows no order of an earlier epoch.
+/// Whether `saved` names an owner, and `received` does not show that the managers still know of that. It may then be the only
+/// evidence of a promotion, so the node reports it first, and follows no order of an earlier epoch.
 pub fn may_be_forgotten(saved: &StandbyOrder, received: &[StandbyOrder]) -> bool {
-    // Managers that still wait for the activation would undo the promotion.
-    let is_known = |order: &StandbyOrder| {
-        order.epoch > saved.epoch || (order.epoch == saved.epoch && order.duty != Duty::Activate)
-    };
-    saved.duty == Duty::Send
-        && !received
-            .iter()
-            .any(|order| order.id == saved.id && is_known(order))
+    let mut orders = received.iter().filter(|order| order.id == saved.id);
+    match saved.duty {
+        // Managers that still wait for the activation would undo the promotion.
+        Duty::Send => !orders.any(|order| {
+            order.epoch > saved.epoch || (order.epoch == saved.epoch && order.duty != Duty::Activate)
+        }),
+        // Under the same owner, the versions show whether that was reverted too.
+        Duty::Receive { .. } => !orders.any(|order| {
+            order.epoch >= saved.epoch || (order.peer == saved.peer && order.duty != Duty::Send)
+        }),
+        _ => false,
+    }
 }
 
 /// Whether the standby may begin a round, and later commit it.

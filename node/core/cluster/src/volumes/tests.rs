@@ -1,5 +1,6 @@
 //! The leader's step on three nodes whose agents obey at once.
 
+mod forgotten_epochs;
 mod forgotten_moves;
 mod guard;
 mod network_folders;

@@ -27,19 +27,28 @@ fn fail_over(c: &mut Cluster, owner: usize, standby: usize) {
     sh(&c.hosts[0], "exec db.1", "echo new >/d/f");
 }
 
-/// Reverts the manager to before a failover. The old owner is back first, so the data diverges.
-fn revert_failover(c: &mut Cluster) -> (usize, usize) {
+/// Fails over after an image of the manager was taken.
+fn fail_over_after_image(c: &mut Cluster) -> (usize, usize) {
     let (owner, standby) = create_db(c);
     c.hosts[0].stop();
     script(&c.hosts[0], "cp -ax data image");
     c.hosts[0].start();
     await_point(c);
     fail_over(c, owner, standby);
+    (owner, standby)
+}
 
-    c.hosts[standby].crash();
+fn revert_manager(c: &mut Cluster) {
     c.hosts[0].stop();
     script(&c.hosts[0], "mv data lost; mv image data");
     c.hosts[0].start();
+}
+
+/// Reverts the manager to before a failover. The old owner is back first, so the data diverges.
+fn revert_failover(c: &mut Cluster) -> (usize, usize) {
+    let (owner, standby) = fail_over_after_image(c);
+    c.hosts[standby].crash();
+    revert_manager(c);
     c.hosts[owner].start();
     await_exec(&c.hosts[0], "db.1", "cat /d/f", "old");
     sh(&c.hosts[0], "exec db.1", "echo diverged >/d/f");
@@ -116,10 +125,47 @@ fn a_reverted_manager_undoes_no_failover() {
 
 #[test]
 #[ignore = "slow: tests/run long data"]
-fn the_promoted_data_of_a_restricted_worker_becomes_a_kept_version() {
+fn a_retired_owner_tells_a_reverted_manager_of_the_failover() {
+    let mut c = Cluster::form(1, 2);
+    let (owner, standby) = fail_over_after_image(&mut c);
+    c.hosts[owner].start();
+    await_kept(&c, &c.hosts[owner], "old");
+    assert_eq!(await_point(&c), (standby, owner));
+    c.hosts[standby].crash();
+    revert_manager(&mut c);
+    await_problem(&c, owner, "switches to the standby copy");
+    promote_to(&c, owner);
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "new");
+}
+
+/// Returns once the replica waits for the user.
+fn disputed_failover() -> (Cluster, usize, usize) {
     let mut c = Cluster::form(1, 2);
     shoal(&c.hosts[0], "swarm update --worker-forwarding=false", 0, &[]);
     let (owner, standby) = revert_failover(&mut c);
+    eventually("the older data is no longer served", LIMIT, || {
+        ok(&c.hosts[owner], "ps -q").is_empty().then_some(())
+    });
+    await_problem(&c, owner, "shoal service promote db.1");
+    await_problem(&c, owner, "shoal service standby --reset db.1");
+    (c, owner, standby)
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_user_accepts_the_failover_that_a_restricted_worker_reports() {
+    let (c, owner, standby) = disputed_failover();
+    promote_to(&c, standby);
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "new");
+    await_kept(&c, &c.hosts[owner], "diverged");
+    assert_eq!(await_point(&c), (standby, owner));
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_user_rejects_the_failover_that_a_restricted_worker_reports() {
+    let (c, owner, standby) = disputed_failover();
+    shoal(&c.hosts[0], "service standby --reset db.1", 0, &[]);
     await_kept(&c, &c.hosts[standby], "new");
     assert_eq!(await_point(&c), (owner, standby));
     await_exec(&c.hosts[0], "db.1", "cat /d/f", "diverged");

@@ -12,7 +12,7 @@ use shoal_raft_objects::{
 use shoal_raft_store::Outcome;
 
 /// The replica runs on n1. Returns the record of a standby on n2.
-fn running() -> (World, Standby) {
+pub(super) fn running() -> (World, Standby) {
     let mut world = World::new();
     world.find("data", &["n1"]);
     world.deploy(spec("db", STRICT, "data", 1));
