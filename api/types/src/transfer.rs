@@ -37,6 +37,10 @@ pub enum TransferAction {
     Activate,
     /// Target: deletes the copy if it is still locked.
     Discard,
+    /// Both: durably notes that the copies of all the move's volumes may be used from now on. Not for 0.4.0.
+    Commit,
+    /// Both: reports `is_committed` and `is_outgoing`, whatever the epoch. Not for 0.4.0.
+    Recall,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +56,10 @@ pub struct TransferReport {
     pub reads_manifests: bool,
     /// As a target, the node can start from a standby copy of the volume.
     pub has_standby: bool,
+    /// The node has had this move's [`TransferAction::Commit`].
+    pub is_committed: bool,
+    /// This move has locked the original, so it has no writes that the copy lacks.
+    pub is_outgoing: bool,
     /// The volume's id, and those from before its earlier moves.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<String>,

@@ -98,6 +98,13 @@ pub async fn report(s: &Session, m: &ArgMatches, status: MoveStatus) -> Result<u
         println!("{}: {}", status.replica, describe(&status));
     } else if m.get_flag("cancel") {
         let ended = follow(s, status).await?;
+        if (MovePhase::Starting..=MovePhase::Done).contains(&ended.phase) {
+            bail!(
+                "could not cancel the move of {}: {} had already taken over, and may have newer data",
+                ended.replica,
+                ended.target
+            );
+        }
         println!("{}: stays on {}", ended.replica, ended.source);
     } else {
         finish(s, status).await?;

@@ -73,6 +73,9 @@ impl VolumeData for VolumeTable {
     }
 
     async fn step(&self, transfer: Transfer, action: TransferAction) -> Result<TransferReport> {
+        if matches!(action, TransferAction::Commit | TransferAction::Recall) {
+            return self.recall(transfer, action == TransferAction::Commit).await;
+        }
         let Some(transfer) = self.admit_undo(transfer, &action).await? else {
             return Ok(TransferReport::default());
         };

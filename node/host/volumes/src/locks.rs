@@ -100,7 +100,10 @@ impl VolumeTable {
                 Some(mark) if mark.is_retired() => {
                     "a promoted standby copy or other data has replaced it; `shoal volume backup` can read it"
                 }
-                Some(Mark::Outgoing(_)) => "its data has moved to another node, or is moving",
+                Some(Mark::Outgoing(_)) => {
+                    "its data has moved to another node, or is moving; `shoal volume where` lists the copies, and \
+                     `shoal volume use` chooses one"
+                }
                 _ => continue,
             };
             return Err(Error::conflict(format!("volume {name} is locked: {why}")));

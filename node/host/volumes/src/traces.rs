@@ -29,6 +29,8 @@ enum Trace {
     Count,
     /// Holds the [`Origin`] of a host path at the last start of a container with a restart policy.
     Started,
+    /// Named by a move whose target may have been used.
+    Committed,
 }
 
 impl VolumeTable {
@@ -63,7 +65,7 @@ impl VolumeTable {
         }
     }
 
-    /// A move is no removal: managers that forget it must not conclude that the data was given up.
+    /// A move or a promotion is no removal: managers that forget it must not conclude that the data was given up.
     pub(super) fn trace_moved(&self, name: &str) {
         self.set_trace(Trace::Removed, name, None);
         self.set_trace(Trace::Origin, name, None);
@@ -72,6 +74,14 @@ impl VolumeTable {
 
     pub(super) fn was_moved(&self, name: &str) -> bool {
         self.trace(Trace::Missed, name).is_some_and(|text| text == MOVED)
+    }
+
+    pub(super) fn trace_commit(&self, move_id: &str) {
+        self.set_trace(Trace::Committed, move_id, Some(""));
+    }
+
+    pub(super) fn was_committed(&self, move_id: &str) -> bool {
+        self.trace(Trace::Committed, move_id).is_some()
     }
 
     /// False for a volume in the place of the one that had the data. Any other is remembered. `mounts` is the mount table.
@@ -263,6 +273,7 @@ impl VolumeTable {
             // It has to outlast the disk of the volumes.
             Trace::Origin => volumes.with_file_name("data-origins"),
             Trace::Count => volumes.with_file_name("backup-counts"),
+            Trace::Committed => volumes.with_file_name("committed-moves"),
             Trace::Started => volumes.with_file_name("start-origins"),
         }
     }

@@ -8,7 +8,7 @@ use shoal_api_backend::{BoxStream, Bytes, Error, Result};
 use shoal_api_types::transfer::{Pass, TransferAction, TransferReport};
 use shoal_api_wire::engines::ConnectRequest;
 use shoal_api_wire::pipe::Pipe;
-use shoal_raft_objects::{NodeId, ReplicaMove};
+use shoal_raft_objects::{FeatureLevel, NodeId, ReplicaMove};
 
 const REPORT_BYTES_MAX: usize = 8 << 20;
 
@@ -35,6 +35,16 @@ impl NodeVolume<'_> {
             report.extend_from_slice(&piece);
         }
         serde_json::from_slice(&report).map_err(Error::internal)
+    }
+
+    /// A step that nodes of 0.4.0 lack. They report nothing.
+    pub async fn note(self, action: TransferAction) -> Result<TransferReport> {
+        let level =
+            (self.manager.ledger.state().node(self.node)).map(|node| node.description.feature_level());
+        match level >= Some(FeatureLevel::V8) {
+            true => self.step(action).await,
+            false => Ok(TransferReport::default()),
+        }
     }
 
     pub async fn send(self, pass: &Pass) -> Result<Stream> {

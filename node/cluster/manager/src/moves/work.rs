@@ -16,11 +16,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 /// Attempts before the replica is stopped: about two minutes for an unreachable node.
 const ATTEMPTS_MAX: u32 = 64;
+/// For the second of the two nodes that note a commit, while the replica is stopped.
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Of an error that is stored in Raft.
 const ERROR_CHARS_MAX: usize = 1024;
 
@@ -57,8 +60,9 @@ impl Work<'_> {
     async fn until_decided(&self) -> MoveOutcome {
         let (mut attempts, mut pause) = (0u32, RETRY_FIRST);
         loop {
-            let Err(error) = self.attempt().await else {
-                return MoveOutcome::Succeeded;
+            let error = match self.attempt().await {
+                Ok(outcome) => return outcome,
+                Err(error) => error,
             };
             attempts = attempts.saturating_add(1);
             let why: String = error.message.chars().take(ERROR_CHARS_MAX).collect();
@@ -92,7 +96,7 @@ impl Work<'_> {
         }
     }
 
-    async fn attempt(&self) -> Result<()> {
+    async fn attempt(&self) -> Result<MoveOutcome> {
         // A deposed leader, or a new one that has not applied the whole log yet, may have seen an earlier phase.
         let state = self.manager.ledger.current().await?;
         let is_current =
@@ -102,22 +106,40 @@ impl Work<'_> {
         }
         let containers = moves::source_containers(&state, self.moving);
         let standby = moves::seeded_standby(&state, self.moving);
+        // The nodes would refuse to repeat these phases, and the replica would be down for all attempts.
+        let is_in_doubt = moves::is_undo_in_doubt(&state, self.moving)
+            || matches!(self.moving.phase, MovePhase::Preparing | MovePhase::Copying);
         drop(state);
-        match self.moving.phase {
+        let was_used = match is_in_doubt {
+            true => self.is_committed().await,
+            false => Ok(false),
+        };
+        let done = match self.moving.phase {
+            _ if matches!(was_used, Ok(true)) => {
+                return Ok(MoveOutcome::Failed("the target may have newer data".into()));
+            }
             MovePhase::Preparing => self.prepare(containers).await,
             MovePhase::Copying => self.copy().await,
             MovePhase::Syncing => self.pass(true).await.map(drop),
-            MovePhase::Activating => self.on_target(Action::Activate).await,
+            MovePhase::Activating => {
+                self.on_target(Action::Activate).await?;
+                self.commit().await
+            }
             MovePhase::Cleaning => {
                 // Fails unless the target is alive and still has the copy, rather than a new volume of that name.
                 self.on_target(Action::Activate).await?;
                 self.on_source(standby.map_or(Action::Delete, Action::SeedStandby))
                     .await
             }
-            MovePhase::Resuming => self.on_source(Action::Release).await,
+            MovePhase::Resuming => {
+                was_used?;
+                self.on_source(Action::Release).await
+            }
             MovePhase::Discarding => {
-                // This only frees the source's memory: its volumes are not locked.
-                let _ = self.on_source(Action::Release).await;
+                // This only frees the source's memory, unless the managers have forgotten that its volumes are locked.
+                if was_used.is_ok() {
+                    let _ = self.on_source(Action::Release).await;
+                }
                 match self.on_target(Action::Discard).await {
                     // A node that is closed to others has no copy.
                     Err(error) if error.class == Class::Forbidden => Ok(()),
@@ -125,7 +147,31 @@ impl Work<'_> {
                 }
             }
             _ => Ok(()),
+        };
+        done.map(|()| MoveOutcome::Succeeded)
+    }
+
+    /// Leaves the evidence for [`Self::is_committed`]. The move does not need the source any more, and so does not wait for it.
+    async fn commit(&self) -> Result<()> {
+        if self.moving.volumes.is_empty() {
+            return Ok(());
         }
+        self.target("").note(Action::Commit).await?;
+        let _ = timeout(WITNESS_TIMEOUT, self.source("").note(Action::Commit)).await;
+        Ok(())
+    }
+
+    /// Whether the source is still locked, and one of the nodes knows that the target may have been used.
+    async fn is_committed(&self) -> Result<bool> {
+        for volume in &self.moving.volumes {
+            let source = self.source(&volume.source).note(Action::Recall).await?;
+            if source.is_outgoing {
+                // A target that was lost during the last pass must not keep the replica down.
+                let target = timeout(WITNESS_TIMEOUT, self.target("").note(Action::Recall));
+                return Ok(source.is_committed || matches!(target.await, Ok(Ok(found)) if found.is_committed));
+            }
+        }
+        Ok(false)
     }
 
     async fn prepare(&self, containers: Vec<String>) -> Result<()> {

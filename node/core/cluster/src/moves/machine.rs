@@ -142,6 +142,7 @@ impl Machine<'_> {
             Starting => self.starting(),
             Cleaning if succeeded || no_source => Some(Done),
             Cleaning => self.keep_original(&self.failure()?),
+            Resuming | Discarding if self.failure().is_some() => Some(self.refused_undo()),
             Resuming if no_source => self.give_up(Discarding, "the source was removed".into()),
             Resuming => {
                 let is_back = self.replica.wanted_others().next().is_some()
@@ -156,6 +157,19 @@ impl Machine<'_> {
             Discarding => (self.replica.standbys.is_empty() && (succeeded || no_target)).then_some(Failed),
             Done | Failed => None,
         }
+    }
+
+    /// The nodes have refused the undo, because the target may have been used.
+    fn refused_undo(&mut self) -> MovePhase {
+        // The state may have changed since they were asked.
+        if !super::is_undo_in_doubt(self.view, self.moving) {
+            return self.moving.phase;
+        }
+        if self.moving.stops == 0 {
+            self.moving.stopped_at = self.now;
+        }
+        (self.moving.cancelled, self.moving.error) = (false, String::new());
+        Starting
     }
 
     fn while_running(&mut self, succeeded: bool) -> Option<MovePhase> {

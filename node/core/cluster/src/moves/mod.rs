@@ -14,7 +14,8 @@
 //!
 //! The task on the target, the standby, is created early so that it holds its resources, image and container. The orchestrator
 //! does not see it, and so cannot start it, before `Starting`. From there only a user who has removed the target can go back.
-//! As a second guard the nodes lock the volumes: the source's from `Syncing` on, the target's until `Activating`.
+//! As a second guard the nodes lock the volumes: the source's from `Syncing` on, the target's until `Activating`. They also note
+//! the end of that phase. An undo that finds the note fails, and the move continues with `Starting`.
 //!
 //! A group has one move, with the volumes of all members. One replica leads it as above, and the others are its `companions`.
 //! If no member can have a standby, none leads, and the phases only pass the volumes on.
@@ -41,8 +42,10 @@ pub use status::{status, statuses};
 pub(crate) use target::{check_external, check_fit};
 
 use crate::task::is_wanted;
+use crate::volumes::records;
 use shoal_raft_objects::{
-    Cluster, Event, FeatureLevel, MoveOutcome, MovePhase, NodeId, Object, ReplicaMove, ServiceId, Task, Write,
+    Cluster, CopyState, Event, FeatureLevel, MoveOutcome, MovePhase, MovedVolume, NodeId, Object,
+    ReplicaMove, ServiceId, Task, Write,
 };
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -95,6 +98,19 @@ pub fn has_work(state: &State, moving: &ReplicaMove) -> bool {
             Discarding => replica::Replica::of(state, moving).standbys.is_empty(),
             Fetching | Stopping | Starting | Done | Failed => false,
         }
+}
+
+/// Whether an undo has to ask the nodes first, since the managers may have forgotten that the target was used. It need not if a
+/// user has given the target up, or if a promotion has replaced the original.
+pub fn is_undo_in_doubt(state: &State, moving: &ReplicaMove) -> bool {
+    let is_replaced = |volume: &MovedVolume| {
+        let original = records::get(state, &volume.source, &moving.source);
+        original.is_some_and(|copy| !matches!(copy.state, CopyState::Current | CopyState::Found))
+    };
+    let is_given_up = moving.cancelled && state.node(&moving.target).is_none();
+    matches!(moving.phase, MovePhase::Resuming | MovePhase::Discarding)
+        && !is_given_up
+        && !moving.volumes.iter().any(is_replaced)
 }
 
 /// Stores the outcome of the work for `worked`, and its byte counts. None if the move has left that phase.

@@ -68,6 +68,7 @@ impl Standbys {
     /// or arriving. Returns all retired volumes of these names.
     pub fn retire(&self, names: &[String]) -> Result<Vec<String>> {
         self.0.keep(names, seconds(), "")?;
+        names.iter().for_each(|name| self.0.trace_moved(name));
         Ok(names.iter().flat_map(|name| self.0.retired_as(name)).collect())
     }
 }

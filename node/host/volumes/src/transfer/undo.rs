@@ -1,10 +1,11 @@
-//! Managers whose state has gone back to the middle of a move undo it, though it may have ended long ago. That has to finish,
-//! and must leave the moved data and the source's mark alone: a survey then shows where the data is.
+//! Managers whose state has gone back to the middle of a move try to undo it. While the original is locked, the nodes
+//! tell them whether the copy may have been used. The undo of a move that has ended has to finish, and must leave the
+//! moved data and the source's mark alone: a survey then shows where the data is.
 
 use crate::containers::Mounts;
 use crate::error::{Result, blocking};
 use crate::table::VolumeTable;
-use shoal_api_types::transfer::{Transfer, TransferAction};
+use shoal_api_types::transfer::{Transfer, TransferAction, TransferReport};
 use shoal_node_drivers_volumes::Mark;
 
 /// The part of a volume with the id of the move whose copy a container has started with.
@@ -21,21 +22,39 @@ impl VolumeTable {
         let epoch = self.sessions.0.lock().get(&key).map_or(0, |entry| entry.epoch);
         match action {
             _ if epoch <= transfer.epoch => Ok(Some(transfer)),
-            // It is a move's last step, so no former leader's request is out of turn.
-            TransferAction::Discard => Ok(Some(Transfer { epoch, ..transfer })),
+            // No later phase fills the copy again, so no former leader's request is out of turn.
+            TransferAction::Activate | TransferAction::Discard => Ok(Some(Transfer { epoch, ..transfer })),
             TransferAction::Release => {
                 let table = self.clone();
-                blocking(move || {
-                    let mark = match transfer.volume.starts_with('/') {
-                        true => table.claim_of(&transfer.volume),
-                        false => table.mark(&transfer.volume),
-                    };
-                    Ok((mark == Some(Mark::Outgoing(transfer.move_id.clone()))).then_some(transfer))
-                })
-                .await
+                blocking(move || Ok(table.is_outgoing(&transfer).then_some(transfer))).await
             }
             _ => Ok(Some(transfer)),
         }
+    }
+
+    /// Whether the move can still be undone. With `commits`, it no longer can.
+    pub(crate) async fn recall(&self, transfer: Transfer, commits: bool) -> Result<TransferReport> {
+        let table = self.clone();
+        blocking(move || {
+            if commits {
+                table.trace_commit(&transfer.move_id);
+            }
+            Ok(TransferReport {
+                is_committed: table.was_committed(&transfer.move_id),
+                is_outgoing: table.is_outgoing(&transfer),
+                ..TransferReport::default()
+            })
+        })
+        .await
+    }
+
+    /// Blocks.
+    fn is_outgoing(&self, transfer: &Transfer) -> bool {
+        let mark = match transfer.volume.starts_with('/') {
+            true => self.claim_of(&transfer.volume),
+            false => self.mark(&transfer.volume),
+        };
+        mark == Some(Mark::Outgoing(transfer.move_id.clone()))
     }
 
     /// Durably notes that a container starts with a move's copy. The containers themselves are removed before an undo.

@@ -98,3 +98,42 @@ async fn only_a_move_to_the_standby_sets_another_copy_aside() {
         ["outdated"]
     );
 }
+
+#[tokio::test]
+async fn a_source_remembers_that_its_move_was_committed() {
+    let mut node = Node::new();
+    node.create("data", &[], &[]).await;
+    let mark = Some(Mark::Outgoing("m".into()));
+    node.table.driver().set_mark("data", mark).unwrap();
+    for is_committed in [false, true] {
+        step(&node, "data", 7, Action::Status).await.unwrap();
+        let found = step(&node, "data", 0, Action::Recall).await.unwrap();
+        assert_eq!((found.is_outgoing, found.is_committed), (true, is_committed));
+        step(&node, "", 7, Action::Commit).await.unwrap();
+        node = node.restarted();
+    }
+    step(&node, "data", 8, Action::Release).await.unwrap();
+    assert!(!step(&node, "data", 0, Action::Recall).await.unwrap().is_outgoing);
+}
+
+#[tokio::test]
+async fn an_activation_can_be_repeated_after_later_phases() {
+    let node = Node::new();
+    let reserve = Action::Reserve(TransferReport::default());
+    step(&node, "data", 0, reserve).await.unwrap();
+    for epoch in [7, 5] {
+        step(&node, "data", epoch, Action::Activate).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_retired_volume_is_reported_as_moved() {
+    let node = Node::new();
+    node.create("data", &[], &[]).await;
+    node.write("data", "old");
+    let table = node.table.clone();
+    let retire = tokio::task::spawn_blocking(move || table.standbys().retire(&["data".into()]));
+    retire.await.unwrap().unwrap();
+    let found = survey(&node, "data").await;
+    assert!(found.removed && found.outgoing, "{found:?}");
+}

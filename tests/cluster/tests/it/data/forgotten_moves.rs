@@ -100,6 +100,69 @@ fn a_reverted_manager_does_not_start_on_the_original() {
     await_exec(manager, REPLICAS[0], "cat /d/f", "first");
 }
 
+/// Reverts the manager to the first phase of moves whose target has taken writes since. The source still has the originals.
+fn revert_to_unfinished_moves(is_target_down: bool) {
+    let (mut c, _) = deployed();
+    let target = name(&c.hosts[2]);
+    for service in ["app_folder", "app_volume"] {
+        ok(
+            &c.hosts[0],
+            &format!("service update -d --update-monitor 1h {service}"),
+        );
+    }
+    c.hosts[2].kill();
+    for replica in REPLICAS {
+        let command = format!("service move --detach {replica} {target}");
+        shoal(&c.hosts[0], &command, 0, &[]);
+    }
+    c.hosts[0].stop();
+    script(&c.hosts[0], "cp -ax data image");
+    c.hosts[0].start();
+    c.hosts[2].start();
+    eventually("the replicas run on the target", 2 * LIMIT, || {
+        (ok(&c.hosts[2], "ps -q").lines().count() == 2).then_some(())
+    });
+    for replica in REPLICAS {
+        await_exec(&c.hosts[0], replica, "cat /d/f", "first");
+        sh(&c.hosts[0], &format!("exec {replica}"), "echo moved >>/d/f");
+    }
+    if is_target_down {
+        c.hosts[2].crash();
+    }
+    c.hosts[0].stop();
+    script(&c.hosts[0], "mv data lost; mv image data");
+    c.hosts[0].start();
+    for replica in REPLICAS.iter().filter(|_| is_target_down) {
+        // The move would give up by itself after two minutes.
+        let path = format!("/services/{}/explain", replica.trim_end_matches(".1"));
+        let cancel = format!("service move --cancel --detach {replica}");
+        shoal(&c.hosts[0], &cancel, 0, &[]);
+        eventually("the move waits for its target", LIMIT, || {
+            assert_eq!(ok(&c.hosts[1], "ps -q"), "", "the original is served");
+            (c.hosts[0].api("GET", &path, None).json()["Moves"][0]["Phase"] == "starting").then_some(())
+        });
+    }
+    if is_target_down {
+        c.hosts[2].start();
+    }
+    for replica in REPLICAS {
+        await_exec(&c.hosts[0], replica, "cat /d/f", "first moved");
+    }
+    assert_eq!(ok(&c.hosts[1], "ps -q"), "", "the original is served");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_reverted_manager_undoes_no_move_that_was_used() {
+    revert_to_unfinished_moves(false);
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_reverted_manager_waits_for_the_target_of_a_move() {
+    revert_to_unfinished_moves(true);
+}
+
 #[test]
 #[ignore = "slow: tests/run long data"]
 fn a_recovery_does_not_restore_over_moved_data() {

@@ -391,6 +391,30 @@ fn a_target_lost_before_the_start_resumes_the_source() {
 }
 
 #[test]
+fn an_undo_that_the_nodes_refuse_waits_for_the_target() {
+    let mut model = Model::new(1, "replicas=1");
+    model.request(1, Some("n3")).unwrap();
+    model.run_until(|phase| phase == Activating);
+    while moves::all(&model.world.state)[0].outcome.is_none() {
+        model.tick(0);
+    }
+    // As managers see it that have gone back to the last pass, and then lost the target.
+    let mut all = moves::all(&model.world.state).to_vec();
+    let refusal = MoveOutcome::Failed("used".into());
+    (all[0].phase, all[0].outcome, all[0].cancelled) = (Resuming, Some(refusal), true);
+    let write = moves::store(&model.world.state, all);
+    model.world.must(write.into_iter().collect());
+    model.world.kill("n3");
+    model.command("run 300s");
+    let moving = &moves::all(&model.world.state)[0];
+    assert_eq!((moving.phase, moving.cancelled), (Starting, false));
+    assert_eq!(model.containers(), []);
+    model.heal();
+    model.finish();
+    assert_eq!(model.containers(), [(1, "n3".into())]);
+}
+
+#[test]
 fn a_move_and_a_rebalance_exclude_each_other() {
     let uneven = || {
         let mut model = Model::new(1, "replicas=0");
