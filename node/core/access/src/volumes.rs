@@ -19,10 +19,27 @@ pub fn has_data(spec: &ServiceSpec) -> bool {
     options.compose || options.follow.is_some() || mounted(spec).next().is_some()
 }
 
-/// A kept version, `NAME.untilTIME`, has its stack's label, but only an admin shortens the history.
-pub fn check_removal(volume: &str) -> Verdict {
+/// A kept version, `NAME.untilTIME`, has its stack's label, but only an admin shortens the history. An outdated copy is
+/// such a version too. `volume` is `NAME` or `NODE/NAME`.
+pub fn check_removal(volume: &str, records: &[VolumeRecord]) -> Verdict {
     let time = volume.rsplit_once(".until").map(|(_, time)| time.parse::<u64>());
-    refuse_if(matches!(time, Some(Ok(_))), "removing a kept version of data")
+    refuse_if(matches!(time, Some(Ok(_))), "removing a kept version of data")?;
+    let (node, name) = volume.rsplit_once('/').unwrap_or(("", volume));
+    let mut copies = Vec::from_iter(
+        records
+            .iter()
+            .filter(|copy| copy.name == name && !copy.node.is_empty()),
+    );
+    // Unless the node is certain, any copy may be meant.
+    if copies.iter().any(|copy| copy.node == node) {
+        copies.retain(|copy| copy.node == node);
+    }
+    refuse_if(
+        copies.iter().any(|copy| copy.state == CopyState::Outdated),
+        format_args!(
+            "the volume {name:?} has an outdated copy, so removing it without naming another as NODE/NAME"
+        ),
+    )
 }
 
 fn mounted(spec: &ServiceSpec) -> impl Iterator<Item = &str> {

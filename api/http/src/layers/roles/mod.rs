@@ -95,7 +95,11 @@ impl Judge<'_> {
         match (rule.check, rule.action) {
             (Check::Update, _) => self.update(request, subject, object).await,
             (Check::Owned, "remove") if subject == Subject::Volume => {
-                Ok(check_removal(object["Name"].as_str().unwrap_or_default())?)
+                let records = self.volume_records().await?;
+                Ok(check_removal(
+                    object["Name"].as_str().unwrap_or_default(),
+                    &records,
+                )?)
             }
             (Check::Enter, "exec") => specs::exec(request).await,
             _ => Ok(()),

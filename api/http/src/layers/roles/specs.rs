@@ -14,7 +14,7 @@ use serde_json::Value;
 use shoal_api_backend::{ApiVersion, Class, Error};
 use shoal_api_types::access::Role;
 use shoal_api_types::go::percent_encode;
-use shoal_api_types::swarm::{Config, Secret, Service, ServiceSpec};
+use shoal_api_types::swarm::{Config, Secret, Service, ServiceSpec, VolumeRecord};
 use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_access::deploy::{Deployer, check_verify};
 use shoal_node_core_access::http::new_certificate;
@@ -231,12 +231,16 @@ impl Judge<'_> {
         for volume in &mut around.volumes {
             volume.name.drain(..volume.name.rfind('/').map_or(0, |at| at + 1));
         }
-        around.records = match lookup::fetch(self.next, "/shoal/volume-records").await {
-            // A manager is too old to keep records.
-            Err(error) if matches!(error.class, Class::NotFound | Class::NotImplemented) => Vec::new(),
-            records => records?,
-        };
+        around.records = self.volume_records().await?;
         Ok(())
+    }
+
+    pub(super) async fn volume_records(self) -> Result<Vec<VolumeRecord>, Error> {
+        match lookup::fetch(self.next, "/shoal/volume-records").await {
+            // A manager is too old to keep records.
+            Err(error) if matches!(error.class, Class::NotFound | Class::NotImplemented) => Ok(Vec::new()),
+            records => records,
+        }
     }
 
     /// Stops at the first missing object, which bounds the lookups by the number of objects that exist.

@@ -6,7 +6,7 @@ use crate::references::Surroundings;
 use crate::{View, admit, operate, plan};
 use serde_json::{Value, json};
 use shoal_api_types::access::Role;
-use shoal_api_types::swarm::{VolumePlanRequest, VolumeRecord};
+use shoal_api_types::swarm::{CopyState, VolumePlanRequest, VolumeRecord};
 
 fn label(key: &str, value: &str) -> Value {
     json!({"Labels": {key: value}})
@@ -36,8 +36,24 @@ fn around() -> Surroundings {
 
 #[test]
 fn only_an_admin_removes_a_kept_version() {
-    assert!(crate::check_removal("n1/a_data.until1790000000").is_err());
-    assert!(crate::check_removal("a_data.until-monday").is_ok());
+    assert!(crate::check_removal("n1/a_data.until1790000000", &[]).is_err());
+    assert!(crate::check_removal("a_data.until-monday", &[]).is_ok());
+    let copy = |node: &str, state| VolumeRecord {
+        name: "a_data".into(),
+        node: node.into(),
+        state,
+        ..VolumeRecord::default()
+    };
+    let records = [copy("n1", CopyState::Outdated), copy("n2", CopyState::Current)];
+    let names = [
+        "n1/a_data",
+        "a_data",
+        "id-of-n1/a_data",
+        "n2/a_data",
+        "n1/a_other",
+    ];
+    let allowed = names.map(|name| crate::check_removal(name, &records).is_ok());
+    assert_eq!(allowed, [false, false, false, true, true]);
 }
 
 #[test]
