@@ -79,6 +79,10 @@ pub struct ImageReport {
     pub warning: String,
     /// Other nodes cannot copy images from this node.
     pub private: bool,
+    /// About how many bytes a copy of the image takes; 0 if unknown.
+    pub bytes: u64,
+    /// The bytes that the node has for spare copies. Earlier builds report none.
+    pub room: Option<u64>,
     /// The node's wall clock.
     pub now: Time,
 }

@@ -12,15 +12,26 @@ use shoal_node_engine::ServiceImages;
 use shoal_node_peers::PeerNodes;
 use shoal_raft_objects::{ImageReport, PlatformImage, TagOrigin, Time};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Of an index with more platforms, the rest is not reported.
 const PLATFORMS_MAX: usize = 32;
 const DIGESTS_MAX: usize = 16;
+const ROOM_INTERVAL: Duration = Duration::from_millis(100);
 
 pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
     let mut report = ImageReport::default();
     match query.kind() {
-        ImageQueryKind::Local => report = local(runner, &query.name),
+        ImageQueryKind::Local => {
+            report = local(runner, &query.name);
+            let image = report
+                .images
+                .first()
+                .and_then(|own| runner.images.find(&own.id).ok());
+            // Its blobs are kept beside the unpacked layers.
+            report.bytes = image.map_or(0, |image| image.size * 2);
+            report.room = Some(runner.images.spare_room());
+        }
         ImageQueryKind::Registry => match registry(runner, &query.name, &query.auth).await {
             Ok(digest) => report.digests.push(digest),
             Err(error) => report.error = error.message,
@@ -49,7 +60,17 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
             let auth = decode(&query.auth);
             tokio::spawn(async move {
                 images.remove_obsolete_project_files().await;
-                if let Err(error) = images.bring(&id, auth, others, &service).await {
+                // Copies that each fit may not do so together.
+                let is_tight = async {
+                    while images.spare_room() > 0 {
+                        tokio::time::sleep(ROOM_INTERVAL).await;
+                    }
+                };
+                let brought = tokio::select! {
+                    brought = images.bring(&id, auth, others, &service) => brought,
+                    () = is_tight => Err(Error::unavailable("the disk has no room for a spare copy")),
+                };
+                if let Err(error) = brought {
                     tracing::warn!(image = id, %error, "could not prefetch the image of a service");
                 }
             });

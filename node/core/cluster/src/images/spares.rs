@@ -94,8 +94,10 @@ impl Need<'_> {
         let architecture = &copies.first()?.architecture;
         let (in_registry, is_files) = (name.contains('@'), self.specs.is_empty());
         let runs = |node: &Node| is_files || self.specs.iter().any(|spec| may_run(node, spec));
+        let bytes = reports.values().map(|report| report.bytes).max()?;
         let lacking = reports.iter().filter(|(_, report)| report.images.is_empty());
         let mut nodes: Vec<_> = lacking
+            .filter(|(_, report)| report.room.is_none_or(|room| room > bytes))
             .filter_map(|(id, _)| state.node(id))
             .filter(|node| is_files || runs_architecture(node, architecture))
             .filter(|node| {

@@ -320,7 +320,7 @@ fn a_node_needs_only_the_images_of_its_tasks() {
 fn other_nodes_of_its_architecture_get_a_copy_of_a_build() {
     let id = format!("sha256:{}", "a".repeat(64));
     let lacks = |node: &str| (node.into(), ImageReport::default());
-    let reports = [lacks("m"), has("a", &id, Built, 2), lacks("b")].into();
+    let reports = std::collections::BTreeMap::from([lacks("m"), has("a", &id, Built, 2), lacks("b")]);
     for (architecture, expected) in [("x86_64", "b m"), ("aarch64", "m")] {
         let mut state = cluster(true, architecture);
         let mut service = Service {
@@ -335,5 +335,13 @@ fn other_nodes_of_its_architecture_get_a_copy_of_a_build() {
         nodes.sort_unstable();
         assert_eq!(nodes.join(" "), expected);
         assert!(needs[&id].fetchers(&state, &id, &[lacks("m")].into()).is_none());
+
+        let mut tight = reports.clone();
+        for (node, report) in &mut tight {
+            report.bytes = if report.images.is_empty() { 0 } else { 300 };
+            report.room = Some(if node.as_str() == "m" { 301 } else { 220 });
+        }
+        let nodes = needs[&id].fetchers(&state, &id, &tight).unwrap();
+        assert_eq!(Vec::from_iter(nodes.iter().map(|node| node.id.as_str())), ["m"]);
     }
 }

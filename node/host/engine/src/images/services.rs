@@ -63,6 +63,14 @@ impl ImagesService {
         self.store.tag_info(name)
     }
 
+    /// The bytes that spare copies may take. A tenth of the disk, and at most 2 GiB, is left to the running containers.
+    pub fn spare_room(&self) -> u64 {
+        self.store.disk_space().map_or(0, |space| {
+            let reserve = (space.total / 10).min(2 << 30);
+            space.total.saturating_sub(space.used + reserve)
+        })
+    }
+
     /// The digest of what a pull of `name` would fetch now.
     pub async fn current_digest(&self, name: &str, auth: Option<AuthConfig>) -> Result<String> {
         let name = Reference::parse(name).map_err(error)?;
