@@ -3,7 +3,7 @@
 //! What a task does is said by its image: `web` runs until it is stopped, `broken` cannot be prepared, `crash` fails
 //! as soon as it runs, `crash:SECONDS` fails after so long, `once` (and `once:SECONDS`) ends well after so long,
 //! `flaky` fails by chance, `slow` takes ten seconds to prepare, `unhealthy` starts and never runs, `lingering` takes
-//! three seconds to stop, `unstartable` is prepared but cannot be started.
+//! three seconds to stop, `unstartable` is prepared but cannot be started, `only-n1` crashes on other nodes.
 //! Each node takes ten seconds to download `large`, and none can download `missing`.
 
 use crate::plane::dice::Dice;
@@ -293,6 +293,10 @@ fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
     let task = held.task.clone();
     let image = task.spec.container_spec.as_ref().map_or("", |c| &c.image);
     let (kind, seconds) = image.split_once(':').unwrap_or((image, "0"));
+    let kind = match kind {
+        "only-n1" if task.node_id.as_str() != "n1" => "crash",
+        kind => kind,
+    };
     if held.must_stop() && !held.state.is_terminal() && !held.stopping {
         held.stopping = true;
         let extra = if kind == "lingering" { 3 } else { 0 };

@@ -6,6 +6,7 @@ use crate::draft::Draft;
 use crate::enforcer;
 use crate::orchestrator::{Scene, Slot, replica_tasks, update};
 use crate::scheduler::filter::disk;
+use crate::step::earliest;
 use crate::task::{self, ended_by_itself, is_assigned, is_on_lost_node, is_over, is_wanted};
 use shoal_node_core_host::task::restart_rules;
 use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
@@ -104,7 +105,7 @@ pub(crate) fn depart(draft: &mut Draft<'_>, service: &Service, old: &Task) -> De
     Departure::Done
 }
 
-/// Requests and confirms the successor of `old`. Returns the time at which a drain stops waiting for it.
+/// Requests and confirms the successor of `old`. Returns when to look again.
 pub(crate) fn evict(
     scene: &mut Scene<'_, '_>,
     service: &Service,
@@ -129,11 +130,26 @@ pub(crate) fn evict(
     };
     let deadline = scene.drains.0.get(&old.node_id).map(|since| since.after(timeout));
     let has_taken_over = is_serving(&new) && !is_on_lost_node(state, &new);
-    if has_taken_over || deadline.is_some_and(|at| at <= scene.now()) {
+    let due = earliest(deadline, proven_at(state, service).filter(|_| has_taken_over));
+    if due.is_some_and(|at| at <= scene.now()) {
         confirm(scene.draft, slot, &new.id, reason);
         return None;
     }
-    deadline
+    due
+}
+
+/// From when a task that may stay on its node shows that the service works there. A successor has to serve for the monitor time.
+pub(super) fn proven_at(state: &State, service: &Service) -> Option<Time> {
+    let staying = state.tasks_of_service(&service.id).filter(|task| {
+        is_serving(task)
+            && !is_on_lost_node(state, task)
+            && enforcer::must_leave(state, service, task).is_none()
+    });
+    let proof = |task: &Task| match task.restarts == 0 && replica_tasks(state, task).count() == 1 {
+        true => task.meta.entered,
+        false => task.meta.entered.after(update::monitor(service)),
+    };
+    staying.map(|task| proof(task)).min()
 }
 
 fn successor(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Task) -> Task {
@@ -153,23 +169,20 @@ fn successor(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Ta
     new
 }
 
-/// How many evicted tasks may stop now: all if a replica serves elsewhere, and otherwise as many as in an update.
-pub(super) fn free_lanes(state: &State, service: &Service) -> usize {
-    let tasks = || {
-        state
-            .tasks_of_service(&service.id)
-            .filter(|task| is_wanted(task) && !is_on_lost_node(state, task))
-    };
-    if tasks().any(|task| is_serving(task) && enforcer::must_leave(state, service, task).is_none()) {
+/// How many evicted tasks may stop now: all if a replica is [proven](proven_at) elsewhere, and otherwise as many as in an update.
+pub(super) fn free_lanes(state: &State, service: &Service, now: Time) -> usize {
+    if proven_at(state, service).is_some_and(|at| at <= now) {
         return usize::MAX;
     }
-    let starting = tasks().filter(|task| {
-        is_assigned(task)
-            && !is_over(task)
-            && task.status.state != TaskState::Running
+    let has_no_node = |task: &Task| !is_assigned(task) && !is_over(task) && !task.status.err.is_empty();
+    let unproven = state.tasks_of_service(&service.id).filter(|task| {
+        is_wanted(task)
+            && !is_on_lost_node(state, task)
+            && !has_no_node(task)
             && super::outgoing(state, task).is_none()
+            && enforcer::must_leave(state, service, task).is_none()
     });
     update::UpdatePolicy::of(service)
         .lanes
-        .saturating_sub(starting.count())
+        .saturating_sub(unproven.count())
 }

@@ -62,7 +62,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Ti
     let pairs = tasks.filter_map(|new| Some((predecessor(state, new)?.clone(), new.clone())));
     let mut pairs: Vec<_> = pairs.collect();
     pairs.sort_by_key(|(old, _)| old.slot);
-    let (mut wake_at, mut lanes) = (None, None);
+    let (mut wake_at, mut lanes, mut is_limited) = (None, None, false);
     for (old, new) in pairs {
         if scene.draft.is_full() {
             break;
@@ -77,14 +77,18 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Ti
         } else if is_due(state, &old, &new) {
             // An update has limited its requests.
             if reason != StopReason::Updated {
-                let free = lanes.get_or_insert_with(|| eviction::free_lanes(state, service));
-                let Some(left) = free.checked_sub(1) else { continue };
+                let free = lanes.get_or_insert_with(|| eviction::free_lanes(state, service, scene.now()));
+                let Some(left) = free.checked_sub(1) else {
+                    is_limited = true;
+                    continue;
+                };
                 *free = left;
             }
             shut_down(scene.draft, &old, TaskState::Shutdown, reason);
         }
     }
-    wake_at
+    let proven_at = is_limited.then(|| eviction::proven_at(scene.draft.state(), service));
+    earliest(wake_at, proven_at.flatten())
 }
 
 /// The reason for which `new` is still to replace `old`.

@@ -309,7 +309,7 @@ fn nodes_with_conditions_are_avoided() {
     report(&mut world, "n2", ConditionKind::MemoryPressure);
     play(&mut world, "create web replicas=3; run 1s");
     assert_eq!(spread(&world), [0, 0, 3]);
-    play(&mut world, "drain n3; run 1s");
+    play(&mut world, "drain n3; run 6s");
     assert_eq!(spread(&world), [0, 3, 0]);
 }
 

@@ -344,6 +344,28 @@ fn a_drain_waits_for_the_download_and_keeps_one_replica_serving() {
 }
 
 #[test]
+fn a_replica_keeps_serving_while_the_successors_crash() {
+    for options in [
+        "replicas=2",
+        "replicas=3",
+        "replicas=1 order=start-first",
+        "replicas=2 order=start-first",
+    ] {
+        for seed in 0..5 {
+            let mut world = beside_an_empty_node(unreliable(seed, 1), &format!("image=only-n1 {options}"));
+            play(&mut world, "drain n1");
+            watch(&mut world, 60, |world| {
+                assert!(spread(world)[0] > 0, "{seed}: {options}")
+            });
+            // A new leader counts the drain's deadline from zero.
+            world.leader_deaths = 0;
+            play(&mut world, "run 301s");
+            assert_eq!(spread(&world)[0], 0, "{seed}: {options}");
+        }
+    }
+}
+
+#[test]
 fn a_drain_without_a_successor_ends_at_its_deadline() {
     let mut world = deploy(World::new(1, 1), "image=large");
     let old = containers(&world);
