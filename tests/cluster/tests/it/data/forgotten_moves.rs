@@ -133,10 +133,7 @@ fn revert_to_unfinished_moves(is_target_down: bool) {
     script(&c.hosts[0], "mv data lost; mv image data");
     c.hosts[0].start();
     for replica in REPLICAS.iter().filter(|_| is_target_down) {
-        // The move would give up by itself after two minutes.
         let path = format!("/services/{}/explain", replica.trim_end_matches(".1"));
-        let cancel = format!("service move --cancel --detach {replica}");
-        shoal(&c.hosts[0], &cancel, 0, &[]);
         eventually("the move waits for its target", LIMIT, || {
             assert_eq!(ok(&c.hosts[1], "ps -q"), "", "the original is served");
             (c.hosts[0].api("GET", &path, None).json()["Moves"][0]["Phase"] == "starting").then_some(())
