@@ -253,6 +253,8 @@ impl Replica<'_> {
             Some(Current | Found) if has_run => Current,
             Some(Reserved) if may_have_run => Current,
             None if has_run && is_sure => Current,
+            // A former owner may report that it has set the volume aside before it reports the end of its task.
+            Some(Removed) if crate::standby::tasks::is_superseded(state, task) => return None,
             // The task of a lost node still counts as running after its host has rejoined with the volume.
             Some(Removed) if has_run && is_sure && occupies(task) && !is_on_lost_node(state, task) => Current,
             None if is_sure && self.is_strict() && occupies(task) && task.move_id.is_empty() => Reserved,

@@ -4,7 +4,7 @@ use super::World;
 use super::restored_states::running;
 use crate::standby::{self, rules};
 use shoal_api_types::swarm::PromoteRequest;
-use shoal_raft_objects::{Cluster, Duty, Now, Standby, StandbyOrder, Time, Write};
+use shoal_raft_objects::{Cluster, CopyState, Duty, Now, Standby, StandbyOrder, Time, Write};
 
 const NOW: Now = Now {
     clock: Time(1),
@@ -60,6 +60,24 @@ fn the_standby_of_a_later_epoch_names_its_owner() {
         assert_eq!((record.owner.as_str(), record.epoch), ("n2", 2));
         assert_eq!((copy.node.as_str(), copy.generation), (witness, 2));
     }
+}
+
+#[test]
+fn a_task_whose_end_is_reported_late_does_not_revive_a_retired_copy() {
+    let mut world = reverted(false);
+    let claim = order(2, Duty::Send, "").report();
+    world.write(standby::report(&world.state, &"n2".into(), &claim, NOW));
+    let mut done = standby::orders(&world.state, &"n1".into()).remove(0).report();
+    done.done = true;
+    assert_eq!(done.duty, Duty::Retire);
+    world.write(standby::report(&world.state, &"n1".into(), &done, NOW));
+    world.settle();
+    let current = world
+        .state
+        .volumes()
+        .iter()
+        .filter(|copy| copy.state == CopyState::Current);
+    assert_eq!(Vec::from_iter(current.map(|copy| copy.node.as_str())), ["n2"]);
 }
 
 #[test]
