@@ -5,9 +5,14 @@ use crate::status::status_of;
 use crate::{health, network_owner, networks, node_fault, plugin_tasks};
 use futures_util::StreamExt;
 use shoal_api_backend::{Class, RemoveContainer, StopContainer, WaitCondition};
+use shoal_api_types::mount::MountType;
 use shoal_node_agent::{Exit, TaskError};
 use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, start};
-use shoal_raft_objects::{Task, TaskId};
+use shoal_raft_objects::{ConditionKind, Task, TaskId};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const HUNG_POLL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn wait(runner: &TaskRunner, task: &Task) -> Result<Exit, TaskError> {
     if let Some(spec) = &task.spec.plugin_spec {
@@ -60,7 +65,12 @@ pub(crate) async fn wait(runner: &TaskRunner, task: &Task) -> Result<Exit, TaskE
 
 pub(crate) async fn shutdown(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
     networks::finish_exchanges(runner.containers.as_ref(), task).await;
-    match runner.containers.stop(&task.name(), stop_options(task)).await {
+    let name = task.name();
+    let stopped = tokio::select! {
+        stopped = runner.containers.stop(&name, stop_options(task)) => stopped,
+        () = await_unrecorded_end(runner, task) => Ok(()),
+    };
+    match stopped {
         Ok(()) => Ok(()),
         Err(e) if matches!(e.class, Class::NotFound | Class::NotModified) => Ok(()),
         Err(e) => Err(TaskError::Temporary(e.to_string())),
@@ -68,11 +78,33 @@ pub(crate) async fn shutdown(runner: &TaskRunner, task: &Task) -> Result<(), Tas
 }
 
 pub(crate) async fn fence(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
-    let fenced = runner
-        .engine
-        .fence_task(task.id.as_str(), &stop_options(task))
-        .await;
+    let options = stop_options(task);
+    let fenced = tokio::select! {
+        fenced = runner.engine.fence_task(task.id.as_str(), &options) => fenced,
+        () = await_unrecorded_end(runner, task) => Ok(()),
+    };
     fenced.map_err(|e| TaskError::Temporary(e.to_string()))
+}
+
+/// Returns once a stopping task has no process while the node's disk hangs, which keeps the engine from ending the stop.
+async fn await_unrecorded_end(runner: &TaskRunner, task: &Task) {
+    // Its volumes stay mounted until then. Only a lease says that the end of its processes is enough.
+    if task.lease.is_none() && task.spec.mounts().any(|mount| mount.kind == MountType::Volume) {
+        return std::future::pending().await;
+    }
+    let (began, grace) = (Instant::now(), task::grace_seconds(task).unsigned_abs());
+    loop {
+        sleep(HUNG_POLL).await;
+        let is_hung = runner
+            .conditions
+            .current()
+            .iter()
+            .any(|one| one.kind == ConditionKind::DiskHung);
+        let is_overdue = began.elapsed().as_secs() > grace;
+        if is_hung && runner.engine.is_task_dead(task.id.as_str(), is_overdue).await {
+            return;
+        }
+    }
 }
 
 pub(crate) async fn remove(runner: &TaskRunner, task: &TaskId) -> Result<(), TaskError> {

@@ -208,6 +208,14 @@ impl ControlGroups {
         released.map(drop).map_err(internal)
     }
 
+    /// True in doubt.
+    pub fn has_processes(&self, record: &Record) -> bool {
+        match self.open(&record.host.resources.cgroup_parent, &record.id) {
+            Err(error) => !error.is_not_found(),
+            Ok(group) => !group.pids().is_ok_and(|pids| pids.is_empty()),
+        }
+    }
+
     /// Kills a container's processes, if it has any. Fails if one remains after 10 s.
     pub fn kill(&self, record: &Record) -> Result<()> {
         match self.open(&record.host.resources.cgroup_parent, &record.id) {

@@ -65,4 +65,22 @@ impl Containers {
         }
         Ok(())
     }
+
+    /// Whether the kernel has no process of the task's containers, with `kill` after killing them. It touches no disk.
+    pub async fn is_task_dead(&self, task: &str, kill: bool) -> bool {
+        let records = self
+            .registry
+            .all()
+            .into_iter()
+            .map(|handle| handle.view().record.clone());
+        let records: Vec<_> = records.filter(|record| record.task_id() == Some(task)).collect();
+        let groups = self.actors.groups.clone();
+        let check = move || {
+            Ok(records.iter().all(|record| match kill {
+                true => groups.kill(record).is_ok(),
+                false => !groups.has_processes(record),
+            }))
+        };
+        blocking(check).await.unwrap_or(false)
+    }
 }

@@ -94,6 +94,34 @@ fn a_node_with_a_hung_disk_follows_the_tasks_of_others() {
 }
 
 #[test]
+#[ignore = "takes 30 s: tests/run long failures"]
+fn a_drain_takes_a_leased_replica_off_a_hung_disk() {
+    let c = with_slow_disks(Cluster::form(1, 1));
+    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
+    c.await_ready(2);
+    let set = |host, to: &str| {
+        ok(
+            manager,
+            &format!("node update --availability {to} {}", name(host)),
+        )
+    };
+    set(manager, "pause");
+    c.sleepers(0, "db", 1, &["--label=shoal.node-loss=at-most-once"]);
+    let old = c.pids(1);
+    set(manager, "active");
+    delay_syncs(worker, Duration::from_secs(600));
+    await_listed(manager, "disk-hung", true);
+    set(worker, "drain");
+    eventually("it runs on the other node", Duration::from_secs(25), || {
+        (c.pids(0).len() == 1).then_some(())
+    });
+    let runs =
+        |pid: &String| std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty());
+    assert!(!old.values().any(runs), "two tasks run");
+    delay_syncs(worker, Duration::ZERO);
+}
+
+#[test]
 #[ignore = "needs four nodes: tests/run long failures"]
 fn info_warns_during_a_mass_silence() {
     let c = Cluster::form(1, 3);
