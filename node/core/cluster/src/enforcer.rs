@@ -9,8 +9,11 @@ use crate::scheduler::fit;
 use crate::step::earliest;
 use crate::task::{is_assigned, is_desired, is_over, is_wanted, occupies};
 use crate::{constraint, lease};
-use shoal_raft_objects::{Availability, NodeState, Service, ServiceId, StopReason, Task, TaskState, Time};
+use shoal_raft_objects::{
+    Availability, Node, NodeState, Service, ServiceId, StopReason, Task, TaskState, Time,
+};
 use shoal_raft_store::State;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A node that has been down for so long is not waited for: its tasks release their addresses.
@@ -24,7 +27,8 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         .filter(|_| is_desired(task) && !is_over(task))?;
     let is_unstarted =
         occupies(task) && task.status.state < TaskState::Running && task.status.container.is_none();
-    // New constraints are an update, which can fail and be rolled back. Only a replica that waits for this node leaves at once.
+    // New constraints are an update, which can fail and be rolled back. Only a replica that waits for this node leaves at once,
+    // if it has somewhere to go.
     let awaits_update = || {
         task.slot != 0
             && task.job_iteration.is_none()
@@ -37,7 +41,10 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::DataBehind)
     } else if node.spec.availability == Availability::Drain {
         Some(StopReason::NodeDrained)
-    } else if !constraint::satisfies(node, &service.spec.task_template) && !awaits_update() {
+    } else if !constraint::satisfies(node, &service.spec.task_template)
+        && !awaits_update()
+        && !is_cornered(state, service, task)
+    {
         Some(StopReason::Constraints)
     } else if is_off_its_data(state, task) {
         Some(StopReason::Moved)
@@ -58,6 +65,22 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
     } else {
         None
     }
+}
+
+/// Whether the constraints exclude the task from its node, which is down, and no other node can take its replica. It may still run.
+pub(crate) fn is_cornered(state: &State, service: &Service, task: &Task) -> bool {
+    let is_excluded = |node: &Arc<Node>| {
+        node.status.state == NodeState::Down && !constraint::satisfies(node, &service.spec.task_template)
+    };
+    let next = || Task {
+        spec: service.spec.task_template.clone().into(),
+        ..task.clone()
+    };
+    task.slot != 0
+        && task.job_iteration.is_none()
+        && is_desired(task)
+        && state.node(&task.node_id).is_some_and(is_excluded)
+        && !fit::elsewhere(state, &next())
 }
 
 /// Whether the task waits for a node that only the policy `wait` chose, which the service no longer has.

@@ -57,6 +57,8 @@ pub struct Memory {
     pub(crate) acknowledgements: Acknowledgements,
     pub(crate) depends: depends::Memory,
     pub(crate) balanced: rebalance::Memory,
+    /// The services with a task that [leaves](crate::enforcer::is_cornered) as soon as another node has room.
+    pub(crate) cornered: BTreeSet<ServiceId>,
     pub(crate) standby: standby::Memory,
     writes_max: usize,
 }
@@ -90,6 +92,7 @@ impl Memory {
             acknowledgements: Acknowledgements::default(),
             depends: depends::Memory::default(),
             balanced: rebalance::Memory::new(),
+            cornered: BTreeSet::new(),
             standby: standby::Memory::default(),
             writes_max: crate::PROPOSAL_WRITES_MAX,
         }

@@ -106,7 +106,13 @@ pub(crate) fn settle(draft: &mut Draft<'_>, service: &Service) -> Option<Time> {
         let others: Vec<_> = replacements(state, &task).cloned().collect();
         let is_replaced = others.iter().any(|other| has_taken_over(state, other));
         let is_final = ended_by_itself(&task) && !task.status.node_fault && !restart::allowed(&task);
+        // A task that has returned serves until its eviction has a successor.
+        let serves = task.slot != 0
+            && task.job_iteration.is_none()
+            && task.status.state == TaskState::Running
+            && !is_on_lost_node(state, &task);
         let leaves = enforcer::must_leave(state, service, &task);
+        let leaves = leaves.filter(|reason| is_replaced || !(serves && *reason == StopReason::Constraints));
         // A replacement that is under way stays until a node that has returned could report the end of the original.
         let is_starting = |other: &Arc<Task>| is_assigned(other) && other.status.state < TaskState::Running;
         let confirmed_at = state
