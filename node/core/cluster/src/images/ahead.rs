@@ -36,11 +36,6 @@ fn has_other_image(service: &Service, old: &Task) -> bool {
     }
 }
 
-/// Whether `node` would have to download the image that replaces that of `old`.
-pub(crate) fn is_lacking(service: &Service, old: &Task, node: &Node) -> bool {
-    changes_image(service, old) && !holds(node, &service.spec.task_template, service.image.as_deref())
-}
-
 /// Whether `spec`, resolved to `image`, runs another image than `old`.
 pub(crate) fn is_other_image(spec: &TaskSpec, image: Option<&ServiceImage>, old: &Task) -> bool {
     image_of(spec) != image_of(&old.spec) || differs(image, old.image.as_deref())

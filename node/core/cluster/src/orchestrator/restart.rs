@@ -69,14 +69,20 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
             Departure::Done => {}
         }
         let state = scene.draft.state();
-        let interim = version::during_download(state, service, old).filter(|_| allowed(old));
+        let interim = version::before_its_turn(state, service, old).filter(|_| allowed(old));
         if evicted.is_some() || (interim.is_none() && has_stand_in(scene, service, slot, old)) {
             continue;
         }
+        let has_started =
+            |new: &Arc<Task>| new.id != old.id && new.desired == TaskState::Running && !is_over(new);
+        let overlaps = interim.is_some() && slot.wanted().any(has_started);
         if let Some(earlier) = interim.or_else(|| version::after_failed_start(state, service, old)) {
             // A delay belongs to a version that failed, and would let a staged successor take the replica.
             let mut new = task::new(&earlier, old.slot, global_node(old), scene.wall(), scene.ids);
-            order::hold_back(scene.draft.state(), &mut new);
+            // The other half of a start-first pair would hold it back for ever.
+            if !overlaps {
+                order::hold_back(scene.draft.state(), &mut new);
+            }
             scene.draft.create_task(new);
             continue;
         }

@@ -32,6 +32,7 @@ use crate::{allocator, enforcer};
 use pair::{can_stage, is_prepared};
 use shoal_raft_objects::{Service, StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
+use std::sync::Arc;
 use stop::shut_down;
 
 /// Creates `new` as the replica's next task. Only one serving task stays until then: the others lose nothing by stopping now.
@@ -118,7 +119,11 @@ pub(crate) fn withdraw(draft: &mut Draft<'_>, new: &Task, reason: StopReason) {
 /// Whether `old` has to stop now for `new`.
 fn is_due(state: &State, old: &Task, new: &Task) -> bool {
     match new.status.state {
-        _ if !is_serving(old) => is_prepared(state, new),
+        _ if !is_serving(old) => {
+            let is_returning = |service: &Arc<Service>| version::is_returning(state, service, old);
+            is_prepared(state, new)
+                && !(starts_first(state, old) && state.service(&old.service_id).is_some_and(is_returning))
+        }
         _ if lost::delays_successor(state, old) => false,
         TaskState::New => !starts_first(state, old) && allocator::needs_addresses_of(state, new, old),
         TaskState::Pending => fit::swaps_places(state, old, new),

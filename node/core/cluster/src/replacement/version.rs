@@ -3,13 +3,14 @@
 //! A paused update is known to fail, and one under way may still do so. A replica that is only interrupted therefore returns
 //! with the version that it ran, and the update replaces it like any other: once its successor is prepared.
 
+use super::overlap::starts_first;
 use super::pair::{is_serving, predecessor};
 use crate::constraint;
-use crate::images::ahead;
 use crate::orchestrator::depends::{has_hold_status, is_any_unfinished};
 use crate::orchestrator::{global, is_dirty, replica_tasks, update};
 use crate::status::text::{self, never_ran};
-use crate::task::{by_age, ended_by_itself, is_on_lost_node, is_wanted, version_of, was_stopped};
+use crate::task::{by_age, ended_by_itself, is_on_lost_node, is_over, is_wanted, version_of, was_stopped};
+use shoal_node_core_host::taskstep::STARTED;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
 use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState};
 use shoal_raft_store::State;
@@ -48,22 +49,25 @@ pub(crate) fn after_failed_start(state: &State, service: &Service, failed: &Task
     last_replaced(state, service, failed).map(|old| version_of(service, old))
 }
 
-/// The version of `ended`, if it has crashed before its successor's node has the update's image.
+/// The version of `ended`, if it was ready, and has ended before its turn in an update.
 ///
-/// A replica returns once in each update, so that a fix still replaces a version that keeps crashing.
-pub(crate) fn during_download(state: &State, service: &Service, ended: &Task) -> Option<Service> {
+/// After a crash a replica returns only once, so that a fix still replaces a version that keeps crashing.
+pub(crate) fn before_its_turn(state: &State, service: &Service, ended: &Task) -> Option<Service> {
     let status = service.update_status.as_ref();
-    let is_updating = status.is_none_or(|status| status.state == UpdateState::Updating);
-    let is_first_crash =
-        ended_by_itself(ended) && !never_ran(ended) && ended.meta.version < service.meta.version;
-    let successor = replica_tasks(state, ended).find(|new| new.id != ended.id && is_wanted(new));
-    let is_staged = |new: &Arc<Task>| new.desired == TaskState::Ready && new.status.state < TaskState::Ready;
-    let node = successor.and_then(|new| state.node(&new.node_id));
-    let node = node.or_else(|| state.node(&ended.node_id))?;
-    (is_updating
-        && is_first_crash
-        && successor.is_none_or(is_staged)
-        && ahead::is_lacking(service, ended, node))
+    let node = state.node(&ended.node_id).map(|node| &**node);
+    let takes_over = |new: &Arc<Task>| match starts_first(state, ended) {
+        _ if new.id == ended.id || !is_wanted(new) || is_over(new) => false,
+        _ if new.spec_version == ended.spec_version => true,
+        true => is_serving(new),
+        false => new.desired != TaskState::Ready || new.status.state >= TaskState::Ready,
+    };
+    (ended_by_itself(ended)
+        && (ended.status.message == STARTED || ended.status.state == TaskState::Complete)
+        && (ended.status.node_fault || ended.meta.version < service.meta.version)
+        && ended.job_iteration.is_none()
+        && status.is_none_or(|status| status.state == UpdateState::Updating)
+        && is_dirty(service, ended, node)
+        && !replica_tasks(state, ended).any(takes_over))
     .then(|| version_of(service, ended))
 }
 

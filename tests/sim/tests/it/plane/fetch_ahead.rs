@@ -156,6 +156,24 @@ fn a_replica_that_crashes_during_the_download_returns_with_its_version() {
 }
 
 #[test]
+fn a_replica_that_ends_before_its_turn_does_not_get_an_unproven_version() {
+    for (options, least) in [
+        ("replicas=1 order=start-first", 1),
+        ("replicas=3", 2),
+        ("replicas=3 order=start-first", 3),
+    ] {
+        for fault in ["crash web", "kill n1; boot n1"] {
+            let mut world = deploy(World::new(1, 1), options);
+            play(
+                &mut world,
+                &format!("update web image=unhealthy; run 2s; {fault}; run 30s"),
+            );
+            assert_eq!(running(&world), least, "{options}; {fault}");
+        }
+    }
+}
+
+#[test]
 fn a_fix_replaces_a_version_that_crashes_again_during_the_download() {
     let mut world = deploy(World::new(1, 1), "replicas=1");
     play(&mut world, "update web image=large; run 2s; crash web; run 3s");
