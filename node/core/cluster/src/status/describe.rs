@@ -53,7 +53,9 @@ pub(crate) fn describe(
         replicas.push((replica, status));
     }
     match (rollout.state, blocked) {
-        (RolloutState::Progressing, Some(status)) if is_impossible(state, service) => {
+        (RolloutState::Progressing | RolloutState::Updating, Some(status))
+            if is_impossible(state, service) =>
+        {
             (rollout.code, rollout.reason, rollout.remedy) =
                 (Some(status.code), status.reason, rollback(service));
         }

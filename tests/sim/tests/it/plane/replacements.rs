@@ -151,10 +151,12 @@ fn a_replica_never_returns_past_a_version_that_has_run() {
 }
 
 #[test]
-fn a_global_service_without_a_node_is_offered_the_rollback() {
-    let mut world = deploy(World::new(1, 2), "mode=global");
-    play(&mut world, "update web constraint=node.id==typo; run 5s");
-    assert_eq!(remedy(&world), "shoal service rollback web");
+fn a_service_without_a_node_is_offered_the_rollback() {
+    for options in ["mode=global", "replicas=1"] {
+        let mut world = deploy(World::new(1, 2), options);
+        play(&mut world, "update web constraint=node.id==typo; run 5s");
+        assert_eq!(remedy(&world), "shoal service rollback web", "{options}");
+    }
 }
 
 fn stop_and_start(world: &mut World) {
