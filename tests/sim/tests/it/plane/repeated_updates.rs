@@ -172,6 +172,23 @@ fn scaling_down_during_a_paused_update_keeps_a_working_replica() {
 }
 
 #[test]
+fn scaling_the_failed_replica_away_does_not_resume_the_update() {
+    for (before, after) in [(2, 1), (3, 2), (3, 1)] {
+        let mut world = deploy(World::new(1, 3), &format!("replicas={before} delay=2s"));
+        play(&mut world, "update web image=crash; run 20s");
+        play(&mut world, &format!("update web replicas={after}; run 30s"));
+        assert_eq!(working(&world), after, "{before} to {after}");
+        assert!(
+            message(&world).starts_with("update paused"),
+            "{}",
+            message(&world)
+        );
+        play(&mut world, "update web image=two; run 30s");
+        assert_eq!(message(&world), "update completed");
+    }
+}
+
+#[test]
 fn a_successor_that_returns_with_its_node_keeps_the_replica_with_its_volume() {
     let mut world = World::new(1, 3);
     play(&mut world, "pause n1; pause n3");

@@ -98,6 +98,14 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
             status::begin(scene, service, (left + retried) as u64);
             return Some(scene.now());
         }
+        if policy.stops_at(1, left as u64)
+            && let Some(cause) = failures::scaled_away(scene, service, policy.monitor)
+        {
+            status::begin(scene, service, left as u64);
+            let service = &*current(scene, service);
+            stop(scene, service, &policy, cause);
+            return None;
+        }
     }
     // Each change by a user clears the status, also one that comes while the last slot is replaced.
     if !dirty.is_empty() || (left > 0 && (service.update_status.is_none() || is_under_way(service))) {
