@@ -28,7 +28,7 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
     let is_unstarted =
         occupies(task) && task.status.state < TaskState::Running && task.status.container.is_none();
     // New constraints are an update, which can fail and be rolled back. Only a replica that waits for this node leaves at once,
-    // if it has somewhere to go.
+    // if nothing else can help it.
     let awaits_update = || {
         task.slot != 0
             && task.job_iteration.is_none()
@@ -43,7 +43,7 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template)
         && !awaits_update()
-        && !is_cornered(state, service, task)
+        && !is_spared(state, service, task)
     {
         Some(StopReason::Constraints)
     } else if is_off_its_data(state, task) {
@@ -67,9 +67,10 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
     }
 }
 
-/// Whether the constraints exclude the task from its node, which is down, and no other node can take its replica. It may still run.
-pub(crate) fn is_cornered(state: &State, service: &Service, task: &Task) -> bool {
-    let is_excluded = |node: &Arc<Node>| {
+/// Whether the constraints exclude the task from its node, which is down, but it is treated like any other task there: it may
+/// still run, can continue elsewhere with its own version, or has nowhere to go.
+pub(crate) fn is_spared(state: &State, service: &Service, task: &Task) -> bool {
+    let is_excluded = |node: &&Arc<Node>| {
         node.status.state == NodeState::Down && !constraint::satisfies(node, &service.spec.task_template)
     };
     let next = || Task {
@@ -79,8 +80,11 @@ pub(crate) fn is_cornered(state: &State, service: &Service, task: &Task) -> bool
     task.slot != 0
         && task.job_iteration.is_none()
         && is_desired(task)
-        && state.node(&task.node_id).is_some_and(is_excluded)
-        && !fit::elsewhere(state, &next())
+        && state.node(&task.node_id).filter(is_excluded).is_some_and(|node| {
+            (node.hold().is_some() && is_assigned(task))
+                || (constraint::satisfies(node, &task.spec) && fit::elsewhere(state, task))
+                || !fit::elsewhere(state, &next())
+        })
 }
 
 /// Whether the task waits for a node that only the policy `wait` chose, which the service no longer has.

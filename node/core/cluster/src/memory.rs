@@ -57,8 +57,8 @@ pub struct Memory {
     pub(crate) acknowledgements: Acknowledgements,
     pub(crate) depends: depends::Memory,
     pub(crate) balanced: rebalance::Memory,
-    /// The services with a task that [leaves](crate::enforcer::is_cornered) as soon as another node has room.
-    pub(crate) cornered: BTreeSet<ServiceId>,
+    /// The services with a task whose [stay](crate::enforcer::is_spared) depends on the room on other nodes.
+    pub(crate) spared: BTreeSet<ServiceId>,
     pub(crate) standby: standby::Memory,
     writes_max: usize,
 }
@@ -92,7 +92,7 @@ impl Memory {
             acknowledgements: Acknowledgements::default(),
             depends: depends::Memory::default(),
             balanced: rebalance::Memory::new(),
-            cornered: BTreeSet::new(),
+            spared: BTreeSet::new(),
             standby: standby::Memory::default(),
             writes_max: crate::PROPOSAL_WRITES_MAX,
         }

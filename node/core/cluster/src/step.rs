@@ -122,7 +122,7 @@ fn mark_services(draft: &Draft<'_>, memory: &mut Memory, nodes: &BTreeSet<NodeId
     let on_nodes = nodes.iter().flat_map(|node| state.tasks_of_node(node));
     services.extend(awaited.chain(on_nodes).map(|task| task.service_id.clone()));
     if memory.room_changed {
-        services.append(&mut memory.cornered);
+        services.append(&mut memory.spared);
     }
     if !nodes.is_empty() {
         let per_node = state

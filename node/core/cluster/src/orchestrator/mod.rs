@@ -101,9 +101,9 @@ pub(crate) fn reconcile(
         .continue_value()
         .flatten();
     wake_at = earliest(wake_at, at);
-    let is_cornered = |task: &Arc<Task>| enforcer::is_cornered(draft.state(), &service, task);
-    if draft.state().tasks_of_service(id).any(is_cornered) {
-        memory.cornered.insert(id.clone());
+    let is_spared = |task: &Arc<Task>| enforcer::is_spared(draft.state(), &service, task);
+    if draft.state().tasks_of_service(id).any(is_spared) {
+        memory.spared.insert(id.clone());
     }
     let limit = draft.state().cluster().map_or(5, |c| c.spec.task_history_limit);
     reaper::reap(draft, id, limit);

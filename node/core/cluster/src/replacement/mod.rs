@@ -76,8 +76,12 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Ti
         if let Some(at) = new.start_after.filter(|at| *at > scene.now()) {
             wake_at = earliest(wake_at, Some(at));
         } else if is_due(state, &old, &new) {
-            // An update has limited its requests.
-            if reason != StopReason::Updated {
+            if reason == StopReason::Updated {
+                // An update limits its own requests, but inherits those of an eviction that has ended.
+                if is_serving(&old) && new.by_update && !update::has_lane(state, service) {
+                    continue;
+                }
+            } else {
                 let free = lanes.get_or_insert_with(|| eviction::free_lanes(state, service, scene.now()));
                 let Some(left) = free.checked_sub(1) else {
                     is_limited = true;

@@ -189,6 +189,37 @@ fn scaling_the_failed_replica_away_does_not_resume_the_update() {
 }
 
 #[test]
+fn an_eviction_that_ends_keeps_the_parallelism_of_an_update() {
+    let mut world = deploy(World::new(1, 1), "replicas=3");
+    play(&mut world, "join n2; update web image=unhealthy; run 3s");
+    play(&mut world, "drain n1; run 4s; activate n1; run 30s");
+    assert_eq!(working(&world), 2);
+}
+
+#[test]
+fn an_absent_node_gives_no_replica_an_unproven_version_by_its_constraints() {
+    for (options, expected) in [("replicas=1 order=start-first", 1), ("replicas=3", 2)] {
+        let mut world = deploy(World::new(1, 1), options);
+        play(
+            &mut world,
+            "join n2; join n3; update web image=unhealthy constraint=node.id==n2; run 4s",
+        );
+        play(&mut world, "cut n1; run 8s; mend n1; run 30s");
+        assert_eq!(working(&world), expected, "{options}");
+    }
+}
+
+#[test]
+fn a_global_update_does_not_complete_by_losing_its_only_node() {
+    let mut world = deploy(World::new(1, 3), "mode=global constraint=node.id==n3");
+    play(
+        &mut world,
+        "update web image=unhealthy; run 4s; cut n3; run 8s; mend n3; run 8s",
+    );
+    assert_eq!(message(&world), "update in progress");
+}
+
+#[test]
 fn a_successor_that_returns_with_its_node_keeps_the_replica_with_its_volume() {
     let mut world = World::new(1, 3);
     play(&mut world, "pause n1; pause n3");

@@ -110,7 +110,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     // Each change by a user clears the status, also one that comes while the last slot is replaced.
     if !dirty.is_empty() || (left > 0 && (service.update_status.is_none() || is_under_way(service))) {
         status::begin(scene, service, left as u64);
-    } else if left == 0 && !progress.monitoring {
+    } else if left == 0 && !progress.monitoring && !(is_under_way(service) && lacks_proof(scene, service)) {
         match rejected.filter(|_| is_under_way(service)) {
             Some(task) => stop(scene, service, &policy, Cause::TaskEnded(task)),
             None => status::complete(scene, service),
@@ -188,6 +188,30 @@ fn stop(scene: &mut Scene<'_, '_>, service: &Service, policy: &UpdatePolicy, cau
         scene.wall(),
     );
     scene.draft.update_service(stopped);
+}
+
+/// Whether fewer replicas than the update's parallelism have stopped for a task that does not run yet.
+pub(crate) fn has_lane(state: &State, service: &Service) -> bool {
+    let starting = state.tasks_of_service(&service.id).filter(|new| {
+        new.by_update
+            && new.spec_version == service.spec_version
+            && task::is_wanted(new)
+            && new.status.state < TaskState::Running
+            && !task::is_on_lost_node(state, new)
+            && replacement::outgoing(state, new).is_none()
+    });
+    starting.count() < UpdatePolicy::of(service).lanes
+}
+
+/// Whether the only tasks of the new version have lost their node before they ran. A global service has no slot there.
+fn lacks_proof(scene: &Scene<'_, '_>, service: &Service) -> bool {
+    let state = scene.draft.state();
+    let new = || {
+        let tasks = state.tasks_of_service(&service.id);
+        tasks.filter(|task| task::is_desired(task) && !scene.is_dirty(service, task))
+    };
+    new().any(|task| task.by_update && task.slot == 0 && task::is_on_lost_node(state, task))
+        && new().all(|task| task.status.state < TaskState::Running)
 }
 
 /// How long a new task of the service is watched for failure.
