@@ -36,7 +36,8 @@ case " $* " in
 *"restart "*)
   pid=$(cat /run/shoald.pid 2>/dev/null) || exit 0
   kill "$pid"
-  while [ -e "/proc/$pid/exe" ]; do sleep 0.1; done
+  # Its program disappears before its last thread has released the data root's lock.
+  while grep -qs '^State:.[^ZX]' "/proc/$pid"/task/*/status; do sleep 0.1; done
   exec "$0" start shoald
   ;;
 *" start "*)
