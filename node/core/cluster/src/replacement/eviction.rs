@@ -130,7 +130,10 @@ pub(crate) fn evict(
     };
     let deadline = scene.drains.0.get(&old.node_id).map(|since| since.after(timeout));
     let has_taken_over = is_serving(&new) && !is_on_lost_node(state, &new);
-    let due = earliest(deadline, proven_at(state, service).filter(|_| has_taken_over));
+    let due = earliest(
+        deadline,
+        has_taken_over.then(|| proven_at(state, service)).flatten(),
+    );
     if due.is_some_and(|at| at <= scene.now()) {
         confirm(scene.draft, slot, &new.id, reason);
         return None;

@@ -1,3 +1,4 @@
+mod absent_constraints;
 mod clocks;
 mod conflicts;
 mod drain_plan;

@@ -200,7 +200,8 @@ pub(crate) fn has_lane(state: &State, service: &Service) -> bool {
             && !task::is_on_lost_node(state, new)
             && replacement::outgoing(state, new).is_none()
     });
-    starting.count() < UpdatePolicy::of(service).lanes
+    let lanes = UpdatePolicy::of(service).lanes;
+    lanes == usize::MAX || starting.count() < lanes
 }
 
 /// Whether the only tasks of the new version have lost their node before they ran. A global service has no slot there.
