@@ -46,7 +46,7 @@ fn word(host: &Host) -> String {
 fn await_peers(c: &Cluster, service: &str) {
     global(c, 0, service, IMAGE, &["--no-resolve-image"]);
     eventually("each node runs a task", Duration::from_secs(60), || {
-        let filter = format!("name={service}");
+        let filter = format!("name=^{service}");
         c.hosts
             .iter()
             .all(|host| !host.docker_ok(&["ps", "-q", "-f", &filter]).is_empty())

@@ -80,7 +80,7 @@ fn update_state(c: &Cluster, host: usize, name: &str) -> String {
 fn history(c: &Cluster, name: &str) -> Vec<[String; 3]> {
     let mut lines = Vec::new();
     for host in &c.hosts {
-        for container in ok(host, &format!("ps -a -f name={name} --format {{{{.Names}}}}")).lines() {
+        for container in ok(host, &format!("ps -a -f name=^{name} --format {{{{.Names}}}}")).lines() {
             let slot = container.split('.').nth(1).expect(container);
             let mut last = String::new();
             for line in ok(host, &format!("logs -t {container}")).lines() {

@@ -75,7 +75,7 @@ fn a_healthy_version_with_an_unreachable_port_is_rolled_back() {
         has(&fails(host, &words(&service("late", "3000"))), ":3000;");
         await_problem(host, "late=port-unreachable", true);
         // The verdict does not stop a task that is only slow.
-        let container = ok(host, "ps -q -f name=late");
+        let container = ok(host, "ps -q -f name=^late");
         ok(host, &format!("exec -d {container} httpd -f -h /www"));
         await_page(host, "http://late.lan");
         await_problem(host, "late=", false);
@@ -114,7 +114,7 @@ fn fail_routes(c: &Cluster) {
     }
     ok(manager, "service scale -d stopped=0");
     await_page(entry, "http://web.lan");
-    let container = ok(last, "ps -q -f name=web");
+    let container = ok(last, "ps -q -f name=^web");
     last.docker_ok(&["exec", &container, "sh", "-c", "kill $(cat /pid)"]);
     for name in ["stopped", "mute", "web", "unknown"] {
         let line = format!("-s -m 1 --noproxy * -H Host:{name}.lan http://127.0.0.1");

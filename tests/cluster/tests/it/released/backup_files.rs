@@ -20,7 +20,9 @@ fn restore_swarm(sample: &mut Sample, services: &str) -> Host {
     await_secret(&host, "two");
     has(&ok(&host, "service ls -f name=job"), "2/2 completed");
     assert_eq!(ok(&host, "service ps -q job").lines().count(), 2);
-    assert_eq!(ok(&host, "ps -aq -f name=job"), "", "the job ran again");
+    // Anchored, because any task's random ID may contain the name.
+    let containers = ok(&host, "ps -a -f name=^job --format {{.Names}}");
+    assert_eq!(containers, "", "the job ran again");
     host
 }
 
