@@ -102,6 +102,9 @@ pub struct Service {
     /// The last change of `spec` was a restart, whose failure must not bring back `previous_spec`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub restarted: bool,
+    /// An update has given its version to a replica, and no task has run with it for the monitor time. Needs `FeatureLevel::V8`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub on_trial: bool,
     /// Never stored. In a `Write::Spec`, the stored spec is dropped and this object's `previous_spec` stays. Needs `FeatureLevel::V8`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_previous: bool,

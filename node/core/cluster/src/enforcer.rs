@@ -3,7 +3,7 @@
 use crate::draft::Draft;
 use crate::node_loss::Policy;
 use crate::orchestrator::update;
-use crate::replacement::{leaves_faulty_disk, lost};
+use crate::replacement::{leaves_faulty_disk, lost, version};
 use crate::scheduler::filter::disk;
 use crate::scheduler::fit;
 use crate::step::earliest;
@@ -43,6 +43,7 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template)
         && !awaits_update()
+        && !version::stays_until_proven(state, service, task, state.clock())
         && !is_spared(state, service, task)
     {
         Some(StopReason::Constraints)

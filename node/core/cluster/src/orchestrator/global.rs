@@ -10,11 +10,12 @@ use crate::task::{self, is_lost};
 use shoal_raft_objects::{Availability, Membership, Node, Service, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
     let nodes = scene.draft.state().nodes().clone();
     let slots = slot::group(scene.tasks(&service.id));
-    let mut occupied = BTreeSet::new();
+    let (mut occupied, mut is_moving) = (BTreeSet::new(), false);
     for slot in &slots {
         let node = nodes.get(&slot.node).map(|n| &**n);
         match node {
@@ -28,12 +29,14 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
                 // Down or drained, not unfit: what it ran stays visible as history.
                 slot.wanted().for_each(|task| vacate(scene, service, task));
             }
+            Some(node) if keep_excluded(scene, service, node, slot) => is_moving = true,
             _ => remove(scene, slot),
         }
     }
     for node in nodes.iter() {
         if takes_new_task(service, node) && !occupied.contains(&node.id) && !scene.draft.is_full() {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
+            new.by_update = is_moving || service.on_trial;
             if let Some(earlier) = version::on_entering_node(scene.draft.state(), service, &new) {
                 new = task::new(&earlier, 0, node.id.clone(), scene.wall(), scene.ids);
             }
@@ -54,7 +57,10 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
         .collect();
     let update_at = update::advance(scene, service, &slots);
     let restart_at = restart::promote(scene, &scene.tasks(&service.id));
-    earliest(update_at, restart_at)
+    let proofs = slots.iter().filter(|_| is_moving).flat_map(Slot::wanted);
+    let proofs = proofs.map(|task| task.meta.entered.after(update::monitor(service)));
+    let proof_at = proofs.filter(|at| *at > scene.now()).min();
+    earliest(proof_at, earliest(update_at, restart_at))
 }
 
 /// Whether the global service is about to get a task on some node.
@@ -82,6 +88,30 @@ pub(crate) fn qualifies(service: &Service, node: &Node) -> bool {
         && !is_lost(Some(node))
         && constraint::satisfies(node, &service.spec.task_template)
         && platform::supports(node, &service.spec.task_template)
+}
+
+/// Keeps the replica on a node that an update excludes running, unless the service works elsewhere.
+fn keep_excluded(scene: &mut Scene<'_, '_>, service: &Service, node: &Node, slot: &Slot) -> bool {
+    let stays =
+        |task: &&Arc<Task>| version::stays_until_proven(scene.draft.state(), service, task, scene.now());
+    let Some(last) = slot.tasks.last().filter(stays) else {
+        return false;
+    };
+    if node.spec.availability == Availability::Drain {
+        return false;
+    }
+    if is_lost(Some(node)) {
+        slot.wanted()
+            .for_each(|task| _ = lost::set_aside(scene.draft, service, task));
+    } else if slot.counts(service) {
+        restart::replace_ended(scene, &task::version_of(service, last), slot);
+    } else if !scene.draft.is_full() {
+        let own = task::version_of(service, last);
+        let mut new = task::new(&own, 0, node.id.clone(), scene.wall(), scene.ids);
+        order::hold_back(scene.draft.state(), &mut new);
+        scene.draft.create_task(new);
+    }
+    true
 }
 
 /// Ends a wanted task whose node does not qualify, unless the node is only down.

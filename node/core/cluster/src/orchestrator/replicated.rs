@@ -119,6 +119,7 @@ fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, taken: &BTreeSet<u64>,
             scene.wall(),
             scene.ids,
         );
+        new.by_update = service.on_trial;
         if let Some(earlier) = version::of_replica(scene.draft.state(), service, &new) {
             new = task::new(&earlier, number, NodeId::default(), scene.wall(), scene.ids);
         }

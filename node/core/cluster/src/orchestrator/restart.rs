@@ -156,9 +156,7 @@ fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &
     let now = scene.now();
     let mut new = task::new(service, old.slot, global_node(old), scene.wall(), scene.ids);
     let wanted = new.desired;
-    // An update under way watches each first task of its spec in a slot, and one that only had to change its node.
-    let moves = old.by_update && (old.status.state < TaskState::Running || old.status.node_fault);
-    new.by_update = update::is_under_way(service) && (moves || scene.is_dirty(service, old));
+    new.by_update = update::watches_successor(scene, service, old);
     let own_fault = is_over(old) && !old.status.node_fault;
     if own_fault && new.by_update {
         // Delay and attempts belong to the spec that failed: a rollback restores the slot at once.

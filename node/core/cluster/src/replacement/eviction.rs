@@ -164,7 +164,7 @@ fn successor(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Ta
         scene.wall(),
         scene.ids,
     );
-    new.by_update = own.is_none() && scene.is_dirty(service, old);
+    new.by_update = own.is_none() && update::watches_successor(scene, service, old);
     (new.restarts, new.restarts_since) = (old.restarts, old.restarts_since);
     if slot.newest().is_some_and(|last| ended_by_itself(last)) {
         new.start_after = Some(scene.now().after(restart_rules::DELAY));

@@ -76,12 +76,8 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Ti
         if let Some(at) = new.start_after.filter(|at| *at > scene.now()) {
             wake_at = earliest(wake_at, Some(at));
         } else if is_due(state, &old, &new) {
-            if reason == StopReason::Updated {
-                // An update limits its own requests, but inherits those of an eviction that has ended.
-                if is_serving(&old) && new.by_update && !update::has_lane(state, service) {
-                    continue;
-                }
-            } else {
+            // An update limits its own requests.
+            if reason != StopReason::Updated {
                 let free = lanes.get_or_insert_with(|| eviction::free_lanes(state, service, scene.now()));
                 let Some(left) = free.checked_sub(1) else {
                     is_limited = true;
@@ -100,7 +96,8 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Ti
 fn purpose(scene: &Scene<'_, '_>, service: &Service, old: &Task, new: &Task) -> Option<StopReason> {
     let leaves = enforcer::must_leave(scene.draft.state(), service, old);
     match (scene.is_dirty(service, old), update::is_paused(service)) {
-        (true, true) => leaves.filter(|_| new.spec_version == old.spec_version),
+        (true, _) if new.spec_version == old.spec_version => leaves,
+        (true, true) => None,
         _ if scene.is_dirty(service, new) => None,
         (true, false) => leaves.or(Some(StopReason::Updated)),
         (false, _) => leaves.or_else(|| {

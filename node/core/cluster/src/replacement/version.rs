@@ -1,7 +1,7 @@
 //! The version with which a replica continues while an update has not replaced it.
 //!
-//! A paused update is known to fail, and one under way may still do so. A replica that is only interrupted therefore returns
-//! with the version that it ran, and the update replaces it like any other: once its successor is prepared.
+//! A paused update is known to fail, and one under way may still do so. Only the update itself therefore gives a replica a
+//! version that is not [proven](update::is_proven). Any other replacement keeps the replica's version until its turn.
 
 use super::overlap::starts_first;
 use super::pair::{is_serving, predecessor};
@@ -12,29 +12,33 @@ use crate::status::text::{self, never_ran};
 use crate::task::{by_age, ended_by_itself, is_on_lost_node, is_over, is_wanted, version_of, was_stopped};
 use shoal_node_core_host::taskstep::STARTED;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
-use shoal_raft_objects::{Node, Service, StopReason, Task, TaskState};
+use shoal_raft_objects::{FeatureLevel, Node, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
 /// The version of the task that follows `last`, if it is not the service's.
 pub(crate) fn after(state: &State, service: &Service, last: &Task) -> Option<Service> {
-    let status = service.update_status.as_ref()?;
     let runs = last.status.state == TaskState::Running;
-    let keeps = match status.state {
-        UpdateState::Paused => true,
+    let keeps = || match service
+        .update_status
+        .as_ref()
+        .map(|status| (status.state, status))
+    {
+        Some((UpdateState::Paused, _)) => true,
         // The version that was to be rolled back may be one that keeps crashing.
-        UpdateState::RollbackPaused => {
+        Some((UpdateState::RollbackPaused, status)) => {
             runs || was_stopped(last) || last.restarts == 0 || text::names_failed_start(&status.message)
         }
         // An update that waits for dependencies has counted no slots, and `while_held` chooses its version.
-        UpdateState::Updating => {
-            let is_lost = is_on_lost_node(state, last) && (runs || last.status.node_fault);
-            status.slots > 0 && (is_lost || was_stopped(last))
+        Some((UpdateState::Updating, status)) if status.slots > 0 => {
+            runs || was_stopped(last) || !update::is_proven(state, service, state.clock())
         }
+        // The update begins, or resumes, later in this step.
+        None => runs && is_wanted(last),
         _ => false,
     };
     let node = state.node(&last.node_id).map(|node| &**node);
-    (keeps && last.job_iteration.is_none() && is_dirty(service, last, node))
+    (last.job_iteration.is_none() && is_dirty(service, last, node) && keeps())
         .then(|| version_of(service, last))
 }
 
@@ -49,23 +53,32 @@ pub(crate) fn after_failed_start(state: &State, service: &Service, failed: &Task
     last_replaced(state, service, failed).map(|old| version_of(service, old))
 }
 
-/// The version of `ended`, if it was ready, and has ended before its turn in an update.
+/// The version of `ended`, if it was ready, and has ended or lost its node before its turn in an update.
 ///
-/// After a crash a replica returns only once, so that a fix still replaces a version that keeps crashing.
+/// After a crash it returns this way only once, so that a fix still replaces a version that keeps crashing.
 pub(crate) fn before_its_turn(state: &State, service: &Service, ended: &Task) -> Option<Service> {
     let status = service.update_status.as_ref();
     let node = state.node(&ended.node_id).map(|node| &**node);
     let takes_over = |new: &Arc<Task>| match starts_first(state, ended) {
-        _ if new.id == ended.id || !is_wanted(new) || is_over(new) => false,
+        _ if new.id == ended.id || !is_wanted(new) || is_over(new) || is_on_lost_node(state, new) => false,
         _ if new.spec_version == ended.spec_version => true,
         true => is_serving(new),
         false => new.desired != TaskState::Ready || new.status.state >= TaskState::Ready,
     };
-    (ended_by_itself(ended)
+    let has_started = |new: &Arc<Task>| {
+        new.id != ended.id && is_wanted(new) && new.desired == TaskState::Running && !is_over(new)
+    };
+    let is_lost = ended.status.state == TaskState::Running && is_on_lost_node(state, ended);
+    let has_crashed = ended_by_itself(ended)
         && (ended.status.message == STARTED || ended.status.state == TaskState::Complete)
-        && (ended.status.node_fault || ended.meta.version < service.meta.version)
+        && (ended.status.node_fault || ended.meta.version < service.meta.version);
+    (((is_lost && starts_first(state, ended)) || has_crashed)
         && ended.job_iteration.is_none()
-        && status.is_none_or(|status| status.state == UpdateState::Updating)
+        && status.is_none_or(|status| match status.state {
+            // Without a successor that would count as its stand-in, it follows its restart policy.
+            UpdateState::Paused => replica_tasks(state, ended).any(has_started),
+            other => other == UpdateState::Updating,
+        })
         && is_dirty(service, ended, node)
         && !replica_tasks(state, ended).any(takes_over))
     .then(|| version_of(service, ended))
@@ -76,34 +89,36 @@ pub(crate) fn last_replaced<'a>(state: &'a State, service: &Service, any: &'a Ta
     if !update::is_paused(service) && !update::is_under_way(service) {
         return None;
     }
-    let old = last_that_ran(state, any)?;
+    let old = that_ran(state, any).max_by(|a, b| by_age(a, b))?;
     let node = state.node(&old.node_id).map(|node| &**node);
     (old.stop_reason == Some(StopReason::Updated) && is_dirty(service, old, node)).then_some(old)
 }
 
-fn last_that_ran<'a>(state: &'a State, any: &'a Task) -> Option<&'a Arc<Task>> {
-    let ran = replica_tasks(state, any).filter(|task| {
+fn that_ran<'a>(state: &'a State, any: &'a Task) -> impl Iterator<Item = &'a Arc<Task>> {
+    replica_tasks(state, any).filter(|task| {
         task.desired < TaskState::Remove
             && task.status.state >= TaskState::Running
             && task.status.container.is_some()
             && !never_ran(task)
-    });
-    ran.max_by(|a, b| by_age(a, b))
+    })
 }
 
 /// The version of `new`, a global service's task on a node that joins or returns, as after a drain.
 pub(crate) fn on_entering_node(state: &State, service: &Service, new: &Task) -> Option<Service> {
     let own = of_replica(state, service, new);
-    if own.is_some() || !update::is_paused(service) {
+    if own.is_some() || !(update::is_paused(service) || update::is_under_way(service)) {
         return own;
     }
     let node = state.node(&new.node_id)?;
-    // Its data may no longer suit an earlier version than the one that it ran.
     let known = [service.previous_spec_version, Some(service.spec_version)];
-    let last = last_that_ran(state, new).filter(|task| known.contains(&Some(task.spec_version)));
+    let is_outdated = |task: &Task| is_dirty(service, task, Some(node));
+    // Its data may no longer suit an earlier version than the one that it ran, unless the two may run side by side.
+    let ran = that_ran(state, new).filter(|task| is_outdated(task) || !starts_first(state, task));
+    let last = ran.max_by(|a, b| by_age(a, b));
+    let last = last.filter(|task| known.contains(&Some(task.spec_version)));
     let model = last.or_else(|| {
         let tasks = state.tasks_of_service(&service.id);
-        let old = tasks.filter(|task| is_serving(task) && task.spec_version != service.spec_version);
+        let old = tasks.filter(|task| is_serving(task) && is_outdated(task));
         old.max_by(|a, b| by_age(a, b))
     })?;
     after(state, service, model).filter(|_| constraint::satisfies(node, &model.spec))
@@ -152,21 +167,38 @@ pub(crate) fn while_unplaceable(state: &State, service: &Service) -> Option<Serv
     if service.spec.mode.kind() != ModeKind::Global || state.nodes().iter().any(fits) {
         return None;
     }
-    // A later change of the node, such as the removal of a label, scales the service down instead.
-    let is_excluded_by_update = |task: &Arc<Task>| {
-        let node = state
-            .node(&task.node_id)
-            .filter(|_| task.desired < TaskState::Remove);
-        node.is_some_and(|node| {
-            (node.meta.version < service.meta.version || update::is_paused(service))
-                && constraint::satisfies(node, &task.spec)
-                && !constraint::satisfies(node, &service.spec.task_template)
-        })
-    };
-    let is_excluded = state.tasks_of_service(&service.id).any(is_excluded_by_update);
+    let mut tasks = state.tasks_of_service(&service.id);
+    let is_excluded = tasks.any(|task| is_excluded_by_update(state, service, task));
     model(state, service)
         .filter(|_| is_excluded)
         .map(|model| version_of(service, model))
+}
+
+/// A later change of the node, such as the removal of a label, scales a global service down instead.
+fn is_excluded_by_update(state: &State, service: &Service, task: &Task) -> bool {
+    let is_unfinished = update::is_paused(service) || update::is_under_way(service);
+    task.desired < TaskState::Remove
+        && state.node(&task.node_id).is_some_and(|node| {
+            (node.meta.version < service.meta.version || is_unfinished)
+                && constraint::satisfies(node, &task.spec)
+                && !constraint::satisfies(node, &service.spec.task_template)
+        })
+}
+
+/// Whether the task of a global service stays on a node that an update excludes, because the service works on no other yet.
+pub(crate) fn stays_until_proven(state: &State, service: &Service, task: &Task, now: Time) -> bool {
+    let takes_over = |other: &Arc<Task>| {
+        update::has_run_for(other, update::monitor(service), now)
+            && state
+                .node(&other.node_id)
+                .is_some_and(|node| global::qualifies(service, node))
+    };
+    task.slot == 0
+        && task.job_iteration.is_none()
+        && task.lease.is_none()
+        && is_excluded_by_update(state, service, task)
+        && state.managers_support(FeatureLevel::V8)
+        && !state.tasks_of_service(&service.id).any(takes_over)
 }
 
 /// Whether an update must leave time to `task`, with which its replica returns to the earlier version.
@@ -181,7 +213,8 @@ pub(crate) fn is_returning(state: &State, service: &Service, task: &Task) -> boo
         && task.status.state < TaskState::Running
         && task.spec_version != service.spec_version
         && task.meta.version > service.meta.version
-        && (task.status.err.is_empty() || follows_interruption())
+        // A version that keeps crashing must not postpone its fix.
+        && ((task.status.err.is_empty() && task.restarts == 0) || follows_interruption())
 }
 
 /// The task that serves the replica or is about to, or else the one that a stop has ended.

@@ -21,6 +21,8 @@ pub(crate) const TASK_ENDED: &str = "failure or early termination of task";
 /// The causes of a stopped update that no task's error shows.
 pub(crate) const DEADLINE: &str = "the progress deadline";
 pub(crate) const CONSTRAINTS: &str = "constraints that no available node meets";
+pub(crate) const UNPROVEN: &str =
+    "a new version whose tasks were removed before one had run for the monitor time";
 pub(crate) const FETCH: &str = "failure to fetch the image";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -134,7 +136,7 @@ pub fn names_task(reason: &str, id: &str) -> bool {
 
 /// Whether an update's message has a cause that would be lost with it.
 pub(crate) fn has_own_cause(message: &str) -> bool {
-    [CONSTRAINTS, DEADLINE, FETCH]
+    [CONSTRAINTS, DEADLINE, FETCH, UNPROVEN]
         .iter()
         .any(|cause| message.contains(cause))
 }

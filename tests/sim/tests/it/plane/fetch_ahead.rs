@@ -122,7 +122,8 @@ fn a_missing_image_stops_no_task() {
 fn a_stalled_node_is_last_and_meets_the_deadline() {
     let mut world = deploy(World::new(1, 3), "mode=global deadline=60s");
     set_download(&mut world, "n1", Time(i64::MAX));
-    play(&mut world, "update web image=large; run 30s; leader; run 29s");
+    // The proof of the new version, after a download and the monitor time, counts as progress.
+    play(&mut world, "update web image=large; run 30s; leader; run 40s");
     assert_eq!(ordered(&world), ["n1"]);
     perform(&mut world, "run 2s");
     let paused = "update paused due to the progress deadline: n1 was fetching the image for 1m0s";

@@ -1,4 +1,5 @@
 mod absent_constraints;
+mod bad_versions;
 mod clocks;
 mod conflicts;
 mod drain_plan;

@@ -8,7 +8,7 @@ use shoal_tests_sim::plane::world::World;
 use std::sync::Arc;
 
 /// The running tasks of the first version.
-fn working(world: &World) -> usize {
+pub(super) fn working(world: &World) -> usize {
     let tasks = world.state.tasks().iter();
     tasks
         .filter(|task| is_wanted(task) && task.status.state == TaskState::Running)

@@ -1,13 +1,14 @@
 //! Tasks of an update that end within the monitor time count against it.
 
 use super::policy::UpdatePolicy;
+use super::proof::has_run_for;
 use super::status::{self, Cause};
 use crate::orchestrator::slot::Slot;
 use crate::orchestrator::{Scene, current};
 use crate::status::text::never_ran;
-use crate::task::{ended_by_itself, is_on_lost_node, is_over, is_wanted, waits_for};
+use crate::task::{is_on_lost_node, is_over, is_wanted, waits_for};
 use crate::{enforcer, node_loss, replacement};
-use shoal_raft_objects::{Service, ServiceImage, StopReason, Task, TaskState, Time, image_of};
+use shoal_raft_objects::{Service, ServiceImage, StopReason, Task, TaskState, image_of};
 use std::time::Duration;
 
 /// Counts the failures, and stops the update past the ratio. Runs before anything replaces the failed tasks.
@@ -52,10 +53,6 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
     stops
 }
 
-pub(super) fn has_run_for(task: &Task, monitor: Duration, now: Time) -> bool {
-    task.status.state == TaskState::Running && now.since(task.meta.entered) > monitor
-}
-
 /// Makes a resumed update watch the replicas that still fail with its version, and returns how many it did not yet count.
 /// Otherwise it would take them for done, and stop the next working one.
 pub(super) fn watch_again(
@@ -79,22 +76,6 @@ pub(super) fn watch_again(
         scene.draft.update_task(task);
     }
     count
-}
-
-/// A failed task of a resumed update that the same change has scaled away, unless another replica works with its version.
-pub(super) fn scaled_away(scene: &Scene<'_, '_>, service: &Service, monitor: Duration) -> Option<Cause> {
-    let tasks = || {
-        let all = scene.draft.state().tasks_of_service(&service.id);
-        all.filter(|task| !scene.is_dirty(service, task))
-    };
-    let failed = tasks().find(|task| {
-        task.desired == TaskState::Remove
-            && task.meta.touched > service.meta.version
-            && ended_by_itself(task)
-            && !task.status.node_fault
-    })?;
-    let works = tasks().any(|task| is_wanted(task) && has_run_for(task, monitor, scene.now()));
-    (!works).then(|| Cause::TaskEnded(failed.id.clone()))
 }
 
 /// The deadline ends early for a replica that needs a task now. Once the update has stopped, it gets one of its own version.

@@ -11,6 +11,7 @@ mod fetches;
 mod policy;
 mod postponed;
 mod previous;
+mod proof;
 mod status;
 
 pub(crate) use deadline::progress_deadline;
@@ -19,6 +20,7 @@ pub(crate) use fetches::awaited_fetch;
 pub(crate) use policy::UpdatePolicy;
 pub(crate) use postponed::postponement;
 pub use previous::keep_working_spec;
+pub(crate) use proof::{has_run_for, is_proven};
 pub(crate) use status::{is_paused, is_under_way};
 
 use super::slot::Slot;
@@ -31,6 +33,7 @@ use crate::step::earliest;
 use crate::task::{self, is_over};
 use fetches::Fetches;
 use policy::FailureAction;
+use proof::Trial;
 use shoal_raft_objects::{Service, StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use status::Cause;
@@ -42,6 +45,8 @@ struct Progress {
     busy_lanes: usize,
     /// Slots whose new task does not run yet, or runs beside the old one.
     unfinished: usize,
+    /// A serving task has stopped for its successor, or that has started beside it.
+    has_switched: bool,
     /// A new task is within its monitor time.
     monitoring: bool,
     /// A replica that has failed with the new version has not yet run for the monitor time.
@@ -69,6 +74,8 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
             Look::Taken(new) => progress.follow(scene, service, &policy, slot, new),
         }
     }
+    let trial = proof::judge(scene, service, progress.has_switched);
+    let service = &*current(scene, service);
     if is_paused(service) {
         for slot in dirty {
             progress.finish_earlier(scene, &policy, slot);
@@ -91,6 +98,19 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         stop(scene, service, &policy, cause);
         return None;
     }
+    if !dirty.is_empty() && service.update_status.is_none() {
+        // A replica that has used up its attempts with this version tries it again, before one that works.
+        let has_failed = |slot: &&Slot| {
+            slot.wanted().next().is_none()
+                && slot.rested().is_some_and(|last| {
+                    last.status.state != TaskState::Complete && !scene.is_dirty(service, last)
+                })
+        };
+        let failed: Vec<_> = slots.iter().filter(has_failed).collect();
+        if !failed.is_empty() && !is_proven(scene.draft.state(), service, scene.now()) {
+            dirty.extend(failed);
+        }
+    }
     let left = dirty.len() + progress.unfinished;
     if !dirty.is_empty() && service.update_status.is_none() {
         let retried = failures::watch_again(scene, service, slots, policy.monitor);
@@ -98,36 +118,56 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
             status::begin(scene, service, (left + retried) as u64);
             return Some(scene.now());
         }
-        if policy.stops_at(1, left as u64)
-            && let Some(cause) = failures::scaled_away(scene, service, policy.monitor)
-        {
-            status::begin(scene, service, left as u64);
-            let service = &*current(scene, service);
-            stop(scene, service, &policy, cause);
-            return None;
-        }
     }
     // Each change by a user clears the status, also one that comes while the last slot is replaced.
-    if !dirty.is_empty() || (left > 0 && (service.update_status.is_none() || is_under_way(service))) {
-        status::begin(scene, service, left as u64);
-    } else if left == 0 && !progress.monitoring && !(is_under_way(service) && lacks_proof(scene, service)) {
+    let is_watched = progress.monitoring || trial.as_ref().is_some_and(|trial| !matches!(trial, Trial::Gone));
+    let resumes = service.update_status.is_none() && (left > 0 || is_watched);
+    if !dirty.is_empty() || resumes || (left > 0 && is_under_way(service)) {
+        status::begin(scene, service, left.max(1) as u64);
+    } else if left == 0 && !is_watched {
         match rejected.filter(|_| is_under_way(service)) {
             Some(task) => stop(scene, service, &policy, Cause::TaskEnded(task)),
             None => status::complete(scene, service),
         }
     }
     let (state, service) = (scene.draft.state(), &*current(scene, service));
+    let overlaps = |slot: &Slot| {
+        policy.start_first
+            && slot
+                .wanted()
+                .any(|old| is_serving(old) && replacement::starts_first(state, old))
+    };
+    let costs_replica = |slot: &Slot| slot.is_running() && !overlaps(slot);
+    let is_stuck = !dirty.is_empty() && dirty.iter().all(|slot| costs_replica(slot));
+    let (may_spread, cause) = match trial {
+        None => (true, None),
+        Some(Trial::Runs {
+            proven_at,
+            has_failed,
+        }) => {
+            progress.awaits(proven_at, scene.now());
+            (!has_failed, None)
+        }
+        Some(Trial::Starts) => (false, None),
+        Some(Trial::Lost(at, cause)) => {
+            let is_overdue = at.is_some_and(|at| !progress.awaits(at, scene.now()));
+            (
+                false,
+                Some(cause).filter(|_| is_overdue && (is_stuck || left == 0)),
+            )
+        }
+        Some(Trial::Gone) => (false, Some(Cause::Unproven).filter(|_| is_stuck)),
+    };
+    if let Some(cause) = cause.filter(|_| is_under_way(service)) {
+        stop(scene, service, &policy, cause);
+        return None;
+    }
     let mut fetches = Fetches::default();
     dirty.retain(|slot| {
-        let overlaps = || {
-            policy.start_first
-                && slot
-                    .wanted()
-                    .any(|old| is_serving(old) && replacement::starts_first(state, old))
-        };
         !(progress.retrying && slot.is_running())
+            && (may_spread || !costs_replica(slot))
             && postponement(state, service, slot).is_none()
-            && (overlaps() || !fetches.delays(state, service, slot))
+            && (overlaps(slot) || !fetches.delays(state, service, slot))
     });
     // A stalled node stops the update only after the others have had their turn.
     let overdue = fetches
@@ -190,29 +230,14 @@ fn stop(scene: &mut Scene<'_, '_>, service: &Service, policy: &UpdatePolicy, cau
     scene.draft.update_service(stopped);
 }
 
-/// Whether fewer replicas than the update's parallelism have stopped for a task that does not run yet.
-pub(crate) fn has_lane(state: &State, service: &Service) -> bool {
-    let starting = state.tasks_of_service(&service.id).filter(|new| {
-        new.by_update
-            && new.spec_version == service.spec_version
-            && task::is_wanted(new)
-            && new.status.state < TaskState::Running
-            && !task::is_on_lost_node(state, new)
-            && replacement::outgoing(state, new).is_none()
-    });
-    let lanes = UpdatePolicy::of(service).lanes;
-    lanes == usize::MAX || starting.count() < lanes
-}
-
-/// Whether the only tasks of the new version have lost their node before they ran. A global service has no slot there.
-fn lacks_proof(scene: &Scene<'_, '_>, service: &Service) -> bool {
-    let state = scene.draft.state();
-    let new = || {
-        let tasks = state.tasks_of_service(&service.id);
-        tasks.filter(|task| task::is_desired(task) && !scene.is_dirty(service, task))
+/// Whether the update is to watch the task that follows `old`: the first with its version in that replica, or one that only
+/// changes its node before the version is proven.
+pub(crate) fn watches_successor(scene: &Scene<'_, '_>, service: &Service, old: &Task) -> bool {
+    let is_interrupted = || match old.status.state {
+        TaskState::Running => !is_proven(scene.draft.state(), service, scene.now()),
+        state => state < TaskState::Running || old.status.node_fault,
     };
-    new().any(|task| task.by_update && task.slot == 0 && task::is_on_lost_node(state, task))
-        && new().all(|task| task.status.state < TaskState::Running)
+    is_under_way(service) && (scene.is_dirty(service, old) || (old.by_update && is_interrupted()))
 }
 
 /// How long a new task of the service is watched for failure.
@@ -261,6 +286,16 @@ impl Progress {
             }
             return;
         }
+        let has_served = |old: &Arc<Task>| {
+            is_serving(old)
+                || (old.stop_reason == Some(StopReason::Updated) && old.status.container.is_some())
+        };
+        self.has_switched |= !self.has_switched
+            && replacement::predecessor(scene.draft.state(), &new).is_none()
+            && slot
+                .tasks
+                .iter()
+                .any(|old| has_served(old) && scene.is_dirty(service, old));
         self.monitoring |= monitored;
         self.retrying |= new.restarts > 0 && (!runs || monitored);
         self.unfinished += usize::from(!runs || (!proven && slot.wanted().count() > 1));

@@ -1,7 +1,7 @@
 //! The spec to which a rollback returns. A change that follows an unfinished update must not displace the one that worked.
 
-use super::failures::has_run_for;
 use super::policy::{FailureAction, UpdatePolicy};
+use super::proof::has_run_for;
 use crate::orchestrator::is_dirty;
 use crate::replacement;
 use crate::task::{is_assigned, is_on_lost_node, is_wanted};

@@ -3,7 +3,7 @@
 use super::policy::FailureAction;
 use super::previous::makes_same_tasks;
 use crate::orchestrator::Scene;
-use crate::status::text::{self, CONSTRAINTS, DEADLINE, FETCH, TASK_ENDED};
+use crate::status::text::{self, CONSTRAINTS, DEADLINE, FETCH, TASK_ENDED, UNPROVEN};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, ServiceSpec, TaskId, Time, UpdateStatus};
 use shoal_raft_store::State;
@@ -16,6 +16,8 @@ pub(super) enum Cause {
     /// With the node and its error.
     Fetch(String),
     NoNode,
+    /// Its first tasks were removed, and the next one would stop a task that serves.
+    Unproven,
 }
 
 pub(crate) fn is_under_way(service: &Service) -> bool {
@@ -70,6 +72,7 @@ pub(super) fn complete(scene: &mut Scene<'_, '_>, service: &Service) {
         return;
     }
     let mut service = service.clone();
+    service.on_trial = false;
     let status = service.update_status.get_or_insert_default();
     (status.state, status.message) = match status.state {
         // A failed task keeps its error. No task shows these causes, so they stay here.
@@ -95,6 +98,10 @@ pub(super) fn stop(state: &State, service: &mut Service, action: FailureAction, 
         }
         Cause::Deadline(why) => format!("due to {DEADLINE}: {why}"),
         Cause::Fetch(why) => format!("due to {FETCH} on {why}"),
+        Cause::Unproven => format!(
+            "due to {UNPROVEN}; `shoal service update {}` tries it on the next replica",
+            service.spec.name
+        ),
         Cause::NoNode => format!("due to {CONSTRAINTS}; the running tasks are kept"),
     };
     let obstacle =
@@ -115,7 +122,7 @@ pub(super) fn stop(state: &State, service: &mut Service, action: FailureAction, 
         crate::data::protection::roll_back(&service.spec, &mut previous);
         let previous_image = service.previous_image.take();
         service.image = service.image_after(&previous, previous_image);
-        service.spec = previous;
+        (service.spec, service.on_trial) = (previous, false);
         if let Some(version) = service.previous_spec_version.take() {
             service.spec_version = version;
         }

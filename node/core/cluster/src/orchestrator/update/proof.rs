@@ -1,0 +1,87 @@
+//! A version spreads only while one of its tasks runs, until it is proven.
+//!
+//! The lanes of an update are counted from its tasks, and a task can vanish: with its node, by a scaling, or with its last restart
+//! attempt. `Service::on_trial` remembers that the version has had its first replicas, so that the next one is not stopped as well.
+
+use super::deadline;
+use super::policy::UpdatePolicy;
+use super::status::{Cause, is_under_way};
+use crate::orchestrator::{Scene, current, is_dirty};
+use crate::replacement::is_serving;
+use crate::task::{is_desired, is_on_lost_node, is_over};
+use shoal_raft_objects::{FeatureLevel, Service, Task, Time};
+use shoal_raft_store::State;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+pub(crate) fn has_run_for(task: &Task, monitor: Duration, now: Time) -> bool {
+    is_serving(task) && now.since(task.meta.entered) >= monitor
+}
+
+/// Whether a task with the service's version has run for the monitor time.
+pub(crate) fn is_proven(state: &State, service: &Service, now: Time) -> bool {
+    let monitor = UpdatePolicy::of(service).monitor;
+    // Comparing specs is slow, so one task stands for the others of its version and node.
+    let mut seen = BTreeSet::new();
+    state.tasks_of_service(&service.id).any(|task| {
+        has_run_for(task, monitor, now)
+            && !is_on_lost_node(state, task)
+            && seen.insert((task.spec_version, &task.node_id))
+            && !is_dirty(service, task, state.node(&task.node_id).map(|node| &**node))
+    })
+}
+
+/// What has become of the tasks of a version that is on trial.
+pub(super) enum Trial {
+    /// One runs. After a failure it may only be between two crashes.
+    Runs {
+        proven_at: Time,
+        has_failed: bool,
+    },
+    Starts,
+    /// They are on a lost node, which the update awaits until this time.
+    Lost(Option<Time>, Cause),
+    Gone,
+}
+
+/// Begins and ends the trial. `has_begun` says that a replica has switched to the version.
+pub(super) fn judge(scene: &mut Scene<'_, '_>, service: &Service, has_begun: bool) -> Option<Trial> {
+    let (state, policy) = (scene.draft.state(), UpdatePolicy::of(service));
+    let tolerates_failure = (service.update_status.as_ref())
+        .is_some_and(|status| !policy.stops_at(status.failures + 1, status.slots));
+    let on_trial = (service.on_trial || (has_begun && is_under_way(service)))
+        && !tolerates_failure
+        && state.managers_support(FeatureLevel::V8)
+        && !is_proven(state, service, scene.now());
+    if on_trial != service.on_trial {
+        let service = Service::clone(&current(scene, service));
+        scene.draft.update_service(Service { on_trial, ..service });
+    }
+    on_trial.then(|| observe(scene, service, policy.monitor))
+}
+
+fn observe(scene: &Scene<'_, '_>, service: &Service, monitor: Duration) -> Trial {
+    let state = scene.draft.state();
+    let tasks = state.tasks_of_service(&service.id);
+    let tasks = tasks.filter(|task| is_desired(task) && !is_over(task) && !scene.is_dirty(service, task));
+    let (lost, present): (Vec<_>, Vec<_>) = tasks.partition(|task| is_on_lost_node(state, task));
+    let running = present.iter().filter(|task| is_serving(task));
+    if let Some(first) = running.min_by_key(|task| task.meta.entered) {
+        return Trial::Runs {
+            proven_at: first.meta.entered.after(monitor),
+            has_failed: first.restarts > 0,
+        };
+    }
+    if !present.is_empty() {
+        return Trial::Starts;
+    }
+    let Some(node) = lost.iter().find_map(|task| state.node(&task.node_id)) else {
+        return Trial::Gone;
+    };
+    let limit = Some(deadline::limit(service)).filter(|limit| !limit.is_zero());
+    let why = format!("node {} is down with the only new task", node.display_name());
+    Trial::Lost(
+        limit.map(|limit| node.status.since.max(service.meta.changed).after(limit)),
+        Cause::Deadline(why),
+    )
+}
