@@ -126,7 +126,16 @@ pub(crate) fn on_entering_node(state: &State, service: &Service, new: &Task) -> 
 
 /// The same as [`after`] for the replica that `any` belongs to.
 pub(crate) fn of_replica(state: &State, service: &Service, any: &Task) -> Option<Service> {
-    after(state, service, last_task(state, any)?)
+    // Two tasks of a replica that end together leave it without a successor.
+    let has_just_ended = |task: &&Arc<Task>| {
+        task.desired < TaskState::Remove && ended_by_itself(task) && task.meta.touched > service.meta.version
+    };
+    let ended = || {
+        replica_tasks(state, any)
+            .filter(has_just_ended)
+            .max_by_key(|task| task.meta.entered)
+    };
+    after(state, service, last_task(state, any).or_else(|| Some(ended()?))?)
 }
 
 /// The same once the service has been stopped, as for a restore.

@@ -76,6 +76,7 @@ fn image(world: &World) -> String {
 /// The story of a failure.
 fn live(seed: u64) -> Option<String> {
     let (world, mut story) = (&mut unreliable(seed, NODES), format!("seed {seed}\n"));
+    world.tracing = asked("SHOAL_SEEDS", 0) == 1;
     let kind = pick(world, &KINDS);
     let (order, action) = (
         pick(world, &["stop-first", "start-first"]),
@@ -105,7 +106,12 @@ fn live(seed: u64) -> Option<String> {
         let lines = format!("run {pause}ms; {}", disturbance(world, step, is_global, action));
         // A replica returns only once beside its successor, and may have only one attempt.
         let ends_tasks = |text: &str| text.contains("crash web") || text.contains("kill");
-        if (nodes == 1 && lines.contains("drain n1")) || (ends_tasks(&lines) && ends_tasks(&story)) {
+        // One that is down during a change is the first to be updated.
+        let is_early = lines.contains("update") && pause < 2000 && story.ends_with("crash web\n");
+        if is_early
+            || (nodes == 1 && lines.contains("drain n1"))
+            || (ends_tasks(&lines) && ends_tasks(&story))
+        {
             continue;
         }
         act(world, &mut story, &lines);
@@ -120,6 +126,7 @@ fn live(seed: u64) -> Option<String> {
     }
     story += &format!("{} of {least} work: {}\n", working(world), message(world));
     command(world, "ps web", &mut story);
+    command(world, "trace", &mut story);
     Some(story)
 }
 
