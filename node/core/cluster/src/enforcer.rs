@@ -43,7 +43,7 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template)
         && !awaits_update()
-        && !version::stays_until_proven(state, service, task, state.clock())
+        && !version::stays_for_successor(state, service, task, state.clock())
         && !is_spared(state, service, task)
     {
         Some(StopReason::Constraints)

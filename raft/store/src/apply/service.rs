@@ -52,9 +52,8 @@ pub fn respecified(row: &mut Service, wanted: &Service, at: At) {
         _ => at.index,
     };
     let runs_again = row.spec.task_template.force_update != spec.task_template.force_update;
-    // A scaling or a label asks for no further attempt. An update that changes nothing does.
-    row.on_trial &= row.spec != spec
-        && row.spec.task_template == spec.task_template
+    // Only other tasks end a trial. An update that changes nothing may be a repeated scaling.
+    row.on_trial &= row.spec.task_template == spec.task_template
         && row.spec.endpoint_spec == spec.endpoint_spec
         && row.image == image;
     if is_held(row) && !row.restarted {

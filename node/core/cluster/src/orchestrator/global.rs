@@ -3,10 +3,10 @@
 use super::slot::{self, Slot};
 use super::{Scene, restart, update};
 use crate::constraint;
-use crate::replacement::{Cause, lost, order, retire, version};
+use crate::replacement::{Cause, lost, order, overlap, retire, version};
 use crate::scheduler::filter::platform;
 use crate::step::earliest;
-use crate::task::{self, is_lost};
+use crate::task::{self, is_lost, is_on_lost_node, occupies};
 use shoal_raft_objects::{Availability, Membership, Node, Service, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -33,10 +33,16 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
             _ => remove(scene, slot),
         }
     }
+    let is_blocked = slots
+        .iter()
+        .any(|slot| blocks_other_nodes(scene.draft.state(), service, slot));
     for node in nodes.iter() {
         if takes_new_task(service, node) && !occupied.contains(&node.id) && !scene.draft.is_full() {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
             new.by_update = is_moving || service.on_trial;
+            if is_blocked {
+                new.desired = TaskState::Ready;
+            }
             if let Some(earlier) = version::on_entering_node(scene.draft.state(), service, &new) {
                 new = task::new(&earlier, 0, node.id.clone(), scene.wall(), scene.ids);
             }
@@ -56,7 +62,9 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
         })
         .collect();
     let update_at = update::advance(scene, service, &slots);
-    let restart_at = restart::promote(scene, &scene.tasks(&service.id));
+    let mut tasks = scene.tasks(&service.id);
+    tasks.retain(|task| !is_blocked || scene.is_dirty(service, task));
+    let restart_at = restart::promote(scene, &tasks);
     let proofs = slots.iter().filter(|_| is_moving).flat_map(Slot::wanted);
     let proofs = proofs.map(|task| task.meta.entered.after(update::monitor(service)));
     let proof_at = proofs.filter(|at| *at > scene.now()).min();
@@ -93,7 +101,7 @@ pub(crate) fn qualifies(service: &Service, node: &Node) -> bool {
 /// Keeps the replica on a node that an update excludes running, unless the service works elsewhere.
 fn keep_excluded(scene: &mut Scene<'_, '_>, service: &Service, node: &Node, slot: &Slot) -> bool {
     let stays =
-        |task: &&Arc<Task>| version::stays_until_proven(scene.draft.state(), service, task, scene.now());
+        |task: &&Arc<Task>| version::stays_for_successor(scene.draft.state(), service, task, scene.now());
     let Some(last) = slot.tasks.last().filter(stays) else {
         return false;
     };
@@ -112,6 +120,20 @@ fn keep_excluded(scene: &mut Scene<'_, '_>, service: &Service, node: &Node, slot
         scene.draft.create_task(new);
     }
     true
+}
+
+/// Whether a task on a node that an update has excluded must end before the new version starts.
+fn blocks_other_nodes(state: &State, service: &Service, slot: &Slot) -> bool {
+    let blocks = |node: &Node, task: &Task| {
+        occupies(task)
+            && !is_on_lost_node(state, task)
+            && constraint::satisfies(node, &task.spec)
+            && !constraint::satisfies(node, &service.spec.task_template)
+            && !overlap::may_leave_last(state, service, task)
+    };
+    state
+        .node(&slot.node)
+        .is_some_and(|node| slot.tasks.iter().any(|task| blocks(node, task)))
 }
 
 /// Ends a wanted task whose node does not qualify, unless the node is only down.

@@ -44,6 +44,13 @@ pub(super) fn allows_second(state: &State, service: &Service, task: &Task) -> bo
     !has_other_data && unasked_obstacle(state, service).is_none()
 }
 
+/// Whether a global service may start on another node while `old` runs on the one that it leaves.
+pub(crate) fn may_leave_last(state: &State, service: &Service, old: &Task) -> bool {
+    let mut replicated = service.clone();
+    replicated.spec.mode = Default::default();
+    starts_first(state, old) || allows_second(state, &replicated, old)
+}
+
 /// Whether `old` is on a hung disk, where its stop may never end, and its successor may run beside it.
 pub(super) fn overlaps_on_hung_disk(state: &State, old: &Task) -> bool {
     state.node(&old.node_id).is_some_and(|node| disk::is_hung(node)) && may_run_beside(state, old)

@@ -3,7 +3,7 @@
 //! A paused update is known to fail, and one under way may still do so. Only the update itself therefore gives a replica a
 //! version that is not [proven](update::is_proven). Any other replacement keeps the replica's version until its turn.
 
-use super::overlap::starts_first;
+use super::overlap::{may_leave_last, starts_first};
 use super::pair::{is_serving, predecessor};
 use crate::constraint;
 use crate::orchestrator::depends::{has_hold_status, is_any_unfinished};
@@ -14,6 +14,7 @@ use shoal_node_core_host::taskstep::STARTED;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
 use shoal_raft_objects::{FeatureLevel, Node, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 /// The version of the task that follows `last`, if it is not the service's.
@@ -194,13 +195,20 @@ fn is_excluded_by_update(state: &State, service: &Service, task: &Task) -> bool 
         })
 }
 
-/// Whether the task of a global service stays on a node that an update excludes, because the service works on no other yet.
-pub(crate) fn stays_until_proven(state: &State, service: &Service, task: &Task, now: Time) -> bool {
+/// Whether the task of a global service stays on a node that an update excludes: until the new version is proven on another,
+/// or prepared there if the two may not overlap.
+pub(crate) fn stays_for_successor(state: &State, service: &Service, task: &Task, now: Time) -> bool {
+    let overlaps = LazyCell::new(|| may_leave_last(state, service, task));
     let takes_over = |other: &Arc<Task>| {
-        update::has_run_for(other, update::monitor(service), now)
-            && state
-                .node(&other.node_id)
-                .is_some_and(|node| global::qualifies(service, node))
+        let is_prepared =
+            is_wanted(other) && (TaskState::Ready..=TaskState::Running).contains(&other.status.state);
+        is_prepared
+            && state.node(&other.node_id).is_some_and(|node| {
+                // An update does not reach a paused node.
+                global::qualifies(service, node)
+                    && !(node.is_schedulable() && is_dirty(service, other, Some(node)))
+            })
+            && (update::has_run_for(other, update::monitor(service), now) || !*overlaps)
     };
     task.slot == 0
         && task.job_iteration.is_none()

@@ -144,7 +144,7 @@ fn a_bad_version_stays_within_the_parallelism() {
 }
 
 #[test]
-fn only_an_explicit_update_tries_a_vanished_version_on_the_last_replica() {
+fn only_a_forced_update_tries_a_vanished_version_on_the_last_replica() {
     for (options, bad, changes) in [
         ("replicas=3", "unhealthy", "update web replicas=1"),
         ("replicas=2 deadline=5s", "unhealthy", "update web replicas=1"),
@@ -179,11 +179,13 @@ fn only_an_explicit_update_tries_a_vanished_version_on_the_last_replica() {
         "update web image=unhealthy; run 5s; update web replicas=1; run 5s",
     );
     assert!(
-        message(&world).contains("`shoal service update web`"),
+        message(&world).contains("`shoal service update --force web`"),
         "{}",
         message(&world)
     );
-    play(&mut world, "update web; run 5s");
+    play(&mut world, "update web replicas=1; run 5s");
+    assert_eq!(working(&world), 1);
+    play(&mut world, "update web force=1; run 5s");
     assert_eq!((working(&world), &*message(&world)), (0, "update in progress"));
 }
 
@@ -249,5 +251,50 @@ fn a_replica_that_is_lost_beside_its_unproven_successor_returns_with_its_version
         assert_eq!(working(&world), 1, "{successor}");
         play(&mut world, "run 60s");
         assert_eq!(working(&world), 1, "{successor}");
+    }
+}
+
+#[test]
+fn a_global_service_with_data_changes_its_node_without_a_second_writer() {
+    for options in ["volume=data", "shoal.node-loss=wait", "restart=none"] {
+        let options = format!("mode=global image=lingering constraint=node.id==n1 deadline=20s {options}");
+        for (change, expected, node) in [
+            ("image=slow", "update completed", "n2"),
+            ("image=broken", "update paused", "n1"),
+            ("cpus=99", "update paused", "n1"),
+        ] {
+            let mut world = deploy(World::new(1, 3), &options);
+            play(&mut world, &format!("update web constraint=node.id==n2 {change}"));
+            watch(&mut world, 60, |world| {
+                assert!(running(world) < 2, "{options}: {change}")
+            });
+            assert!(
+                message(&world).starts_with(expected),
+                "{options}: {change}: {}",
+                message(&world)
+            );
+            assert_eq!(
+                world.hosts[&node.into()].agent.running().count(),
+                1,
+                "{options}: {change}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_bad_version_that_shifts_a_global_service_stops_no_task() {
+    for bad in ["crash", "broken", "unhealthy"] {
+        let mut world = deploy(
+            World::new(1, 3),
+            "mode=global constraint=node.id!=n1 delay=1s deadline=9s",
+        );
+        play(
+            &mut world,
+            &format!("update web constraint=node.id!=n3 image={bad}"),
+        );
+        watch(&mut world, 60, |world| assert_eq!(working(world), 2, "{bad}"));
+        play(&mut world, "update web image=two; run 30s");
+        assert_eq!((working(&world), running(&world)), (0, 2), "{bad}");
     }
 }

@@ -18,7 +18,8 @@ pub(crate) fn progress_deadline(spec: &ServiceSpec) -> Result<Duration, Invalid>
 pub(super) fn overdue_at(service: &Service, slot: &Slot, new: &Task) -> Option<Time> {
     let limit = limit(service);
     // The wait for the old task to stop has its own bound, the stop grace period.
-    if limit.is_zero() || (new.desired == TaskState::Ready && slot.wanted().count() == 1) {
+    let awaits_stop = new.desired == TaskState::Ready && slot.wanted().count() == 1 && slot.tasks.len() > 1;
+    if limit.is_zero() || awaits_stop {
         return None;
     }
     let stopped = slot.tasks.iter().filter(|task| is_over(task));

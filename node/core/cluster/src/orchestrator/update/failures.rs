@@ -1,7 +1,7 @@
 //! Tasks of an update that end within the monitor time count against it.
 
 use super::policy::UpdatePolicy;
-use super::proof::has_run_for;
+use super::proof::{has_run_for, is_proven};
 use super::status::{self, Cause};
 use crate::orchestrator::slot::Slot;
 use crate::orchestrator::{Scene, current};
@@ -9,6 +9,7 @@ use crate::status::text::never_ran;
 use crate::task::{is_on_lost_node, is_over, is_wanted, waits_for};
 use crate::{enforcer, node_loss, replacement};
 use shoal_raft_objects::{Service, ServiceImage, StopReason, Task, TaskState, image_of};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Counts the failures, and stops the update past the ratio. Runs before anything replaces the failed tasks.
@@ -51,6 +52,24 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
     }
     scene.draft.update_service(service);
     stops
+}
+
+/// The replicas that have used up their attempts with a version that is not proven. They try it again before one that works.
+pub(super) fn without_attempts<'a>(
+    scene: &Scene<'_, '_>,
+    service: &Service,
+    slots: &'a [Slot],
+) -> Vec<&'a Slot> {
+    let has_failed =
+        |last: &Arc<Task>| last.status.state != TaskState::Complete && !scene.is_dirty(service, last);
+    let idle = slots.iter().filter(|slot| slot.wanted().next().is_none());
+    let mut failed: Vec<_> = idle
+        .filter(|slot| slot.rested().is_some_and(has_failed))
+        .collect();
+    if !failed.is_empty() && is_proven(scene.draft.state(), service, scene.now()) {
+        failed.clear();
+    }
+    failed
 }
 
 /// Makes a resumed update watch the replicas that still fail with its version, and returns how many it did not yet count.

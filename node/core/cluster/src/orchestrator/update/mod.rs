@@ -33,7 +33,6 @@ use crate::step::earliest;
 use crate::task::{self, is_over};
 use fetches::Fetches;
 use policy::FailureAction;
-use proof::Trial;
 use shoal_raft_objects::{Service, StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use status::Cause;
@@ -98,29 +97,20 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         stop(scene, service, &policy, cause);
         return None;
     }
-    if !dirty.is_empty() && service.update_status.is_none() {
-        // A replica that has used up its attempts with this version tries it again, before one that works.
-        let has_failed = |slot: &&Slot| {
-            slot.wanted().next().is_none()
-                && slot.rested().is_some_and(|last| {
-                    last.status.state != TaskState::Complete && !scene.is_dirty(service, last)
-                })
-        };
-        let failed: Vec<_> = slots.iter().filter(has_failed).collect();
-        if !failed.is_empty() && !is_proven(scene.draft.state(), service, scene.now()) {
-            dirty.extend(failed);
-        }
+    let begins = !dirty.is_empty() && service.update_status.is_none();
+    if begins {
+        dirty.extend(failures::without_attempts(scene, service, slots));
     }
     let left = dirty.len() + progress.unfinished;
-    if !dirty.is_empty() && service.update_status.is_none() {
+    if begins {
         let retried = failures::watch_again(scene, service, slots, policy.monitor);
         if retried > 0 {
             status::begin(scene, service, (left + retried) as u64);
             return Some(scene.now());
         }
     }
+    let is_watched = progress.monitoring || trial.has_task;
     // Each change by a user clears the status, also one that comes while the last slot is replaced.
-    let is_watched = progress.monitoring || trial.as_ref().is_some_and(|trial| !matches!(trial, Trial::Gone));
     let resumes = service.update_status.is_none() && (left > 0 || is_watched);
     if !dirty.is_empty() || resumes || (left > 0 && is_under_way(service)) {
         status::begin(scene, service, left.max(1) as u64);
@@ -138,34 +128,19 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
                 .any(|old| is_serving(old) && replacement::starts_first(state, old))
     };
     let costs_replica = |slot: &Slot| slot.is_running() && !overlaps(slot);
-    let is_stuck = !dirty.is_empty() && dirty.iter().all(|slot| costs_replica(slot));
-    let (may_spread, cause) = match trial {
-        None => (true, None),
-        Some(Trial::Runs {
-            proven_at,
-            has_failed,
-        }) => {
-            progress.awaits(proven_at, scene.now());
-            (!has_failed, None)
-        }
-        Some(Trial::Starts) => (false, None),
-        Some(Trial::Lost(at, cause)) => {
-            let is_overdue = at.is_some_and(|at| !progress.awaits(at, scene.now()));
-            (
-                false,
-                Some(cause).filter(|_| is_overdue && (is_stuck || left == 0)),
-            )
-        }
-        Some(Trial::Gone) => (false, Some(Cause::Unproven).filter(|_| is_stuck)),
+    let awaits_proof = match dirty.is_empty() {
+        true => left == 0,
+        false => dirty.iter().all(|slot| costs_replica(slot)),
     };
-    if let Some(cause) = cause.filter(|_| is_under_way(service)) {
+    progress.wake_at = earliest(progress.wake_at, trial.wake_at);
+    if let Some(cause) = trial.failure.filter(|_| awaits_proof && is_under_way(service)) {
         stop(scene, service, &policy, cause);
         return None;
     }
     let mut fetches = Fetches::default();
     dirty.retain(|slot| {
         !(progress.retrying && slot.is_running())
-            && (may_spread || !costs_replica(slot))
+            && !(trial.is_in_doubt && costs_replica(slot))
             && postponement(state, service, slot).is_none()
             && (overlaps(slot) || !fetches.delays(state, service, slot))
     });

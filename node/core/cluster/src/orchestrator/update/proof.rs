@@ -31,21 +31,20 @@ pub(crate) fn is_proven(state: &State, service: &Service, now: Time) -> bool {
     })
 }
 
-/// What has become of the tasks of a version that is on trial.
-pub(super) enum Trial {
-    /// One runs. After a failure it may only be between two crashes.
-    Runs {
-        proven_at: Time,
-        has_failed: bool,
-    },
-    Starts,
-    /// They are on a lost node, which the update awaits until this time.
-    Lost(Option<Time>, Cause),
-    Gone,
+/// What follows from the tasks of a version that is on trial. The default is that of any other version.
+#[derive(Default)]
+pub(super) struct Trial {
+    /// One may still prove it.
+    pub has_task: bool,
+    /// None runs, or only after a failure, and so perhaps between two crashes.
+    pub is_in_doubt: bool,
+    /// Why no proof will come.
+    pub failure: Option<Cause>,
+    pub wake_at: Option<Time>,
 }
 
 /// Begins and ends the trial. `has_begun` says that a replica has switched to the version.
-pub(super) fn judge(scene: &mut Scene<'_, '_>, service: &Service, has_begun: bool) -> Option<Trial> {
+pub(super) fn judge(scene: &mut Scene<'_, '_>, service: &Service, has_begun: bool) -> Trial {
     let (state, policy) = (scene.draft.state(), UpdatePolicy::of(service));
     let tolerates_failure = (service.update_status.as_ref())
         .is_some_and(|status| !policy.stops_at(status.failures + 1, status.slots));
@@ -57,7 +56,10 @@ pub(super) fn judge(scene: &mut Scene<'_, '_>, service: &Service, has_begun: boo
         let service = Service::clone(&current(scene, service));
         scene.draft.update_service(Service { on_trial, ..service });
     }
-    on_trial.then(|| observe(scene, service, policy.monitor))
+    match on_trial {
+        true => observe(scene, service, policy.monitor),
+        false => Trial::default(),
+    }
 }
 
 fn observe(scene: &Scene<'_, '_>, service: &Service, monitor: Duration) -> Trial {
@@ -66,22 +68,24 @@ fn observe(scene: &Scene<'_, '_>, service: &Service, monitor: Duration) -> Trial
     let tasks = tasks.filter(|task| is_desired(task) && !is_over(task) && !scene.is_dirty(service, task));
     let (lost, present): (Vec<_>, Vec<_>) = tasks.partition(|task| is_on_lost_node(state, task));
     let running = present.iter().filter(|task| is_serving(task));
-    if let Some(first) = running.min_by_key(|task| task.meta.entered) {
-        return Trial::Runs {
-            proven_at: first.meta.entered.after(monitor),
-            has_failed: first.restarts > 0,
-        };
-    }
-    if !present.is_empty() {
-        return Trial::Starts;
-    }
-    let Some(node) = lost.iter().find_map(|task| state.node(&task.node_id)) else {
-        return Trial::Gone;
+    let first = running.min_by_key(|task| task.meta.entered);
+    let (failure, due) = match lost.iter().find_map(|task| state.node(&task.node_id)) {
+        _ if !present.is_empty() => (None, first.map(|task| task.meta.entered.after(monitor))),
+        Some(node) => {
+            let limit = Some(deadline::limit(service)).filter(|limit| !limit.is_zero());
+            let due = limit.map(|limit| node.status.since.max(service.meta.changed).after(limit));
+            let why = format!("node {} is down with the only new task", node.display_name());
+            (
+                due.filter(|at| *at <= scene.now()).map(|_| Cause::Deadline(why)),
+                due,
+            )
+        }
+        None => (Some(Cause::Unproven), None),
     };
-    let limit = Some(deadline::limit(service)).filter(|limit| !limit.is_zero());
-    let why = format!("node {} is down with the only new task", node.display_name());
-    Trial::Lost(
-        limit.map(|limit| node.status.since.max(service.meta.changed).after(limit)),
-        Cause::Deadline(why),
-    )
+    Trial {
+        has_task: !matches!(failure, Some(Cause::Unproven)),
+        is_in_doubt: first.is_none_or(|task| task.restarts > 0),
+        failure,
+        wake_at: due.filter(|at| *at > scene.now()),
+    }
 }

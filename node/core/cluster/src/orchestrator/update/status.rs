@@ -99,7 +99,7 @@ pub(super) fn stop(state: &State, service: &mut Service, action: FailureAction, 
         Cause::Deadline(why) => format!("due to {DEADLINE}: {why}"),
         Cause::Fetch(why) => format!("due to {FETCH} on {why}"),
         Cause::Unproven => format!(
-            "due to {UNPROVEN}; `shoal service update {}` tries it on the next replica",
+            "due to {UNPROVEN}; `shoal service update --force {}` tries it on the next replica",
             service.spec.name
         ),
         Cause::NoNode => format!("due to {CONSTRAINTS}; the running tasks are kept"),
