@@ -56,6 +56,14 @@ pub fn respecified(row: &mut Service, wanted: &Service, at: At) {
     row.on_trial &= row.spec.task_template == spec.task_template
         && row.spec.endpoint_spec == spec.endpoint_spec
         && row.image == image;
+    // Before any failure, a scaling that leaves other replicas serving may cost the update its first task.
+    let is_updating =
+        (row.update_status.as_ref()).is_some_and(|status| status.state == UpdateState::Updating);
+    if let (ModeKind::Replicated { replicas: from }, ModeKind::Replicated { replicas: to @ 2.. }) =
+        (row.spec.mode.kind(), spec.mode.kind())
+    {
+        row.on_trial &= !(is_updating && to < from);
+    }
     if is_held(row) && !row.restarted {
         // A spec that never started must not become the target of a rollback.
         if row.previous_spec_version == Some(spec_version) {

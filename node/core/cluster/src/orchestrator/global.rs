@@ -61,7 +61,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
             }) && slot.counts(service)
         })
         .collect();
-    let update_at = update::advance(scene, service, &slots);
+    let update_at = update::advance(scene, service, &slots, is_moving);
     let mut tasks = scene.tasks(&service.id);
     tasks.retain(|task| !is_blocked || scene.is_dirty(service, task));
     let restart_at = restart::promote(scene, &tasks);

@@ -43,7 +43,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
             slots.filter(|slot| slot.counts(service)).collect()
         }
     };
-    let update_at = update::advance(scene, service, &slots);
+    let update_at = update::advance(scene, service, &slots, false);
     let tasks = match scene.draft.revision() == revision {
         true => tasks,
         false => moving.others(scene.tasks(&service.id)),

@@ -184,14 +184,15 @@ pub(crate) fn while_unplaceable(state: &State, service: &Service) -> Option<Serv
         .map(|model| version_of(service, model))
 }
 
-/// A later change of the node, such as the removal of a label, scales a global service down instead.
+/// A later change of the last node, such as the removal of a label, scales a global service down instead.
 fn is_excluded_by_update(state: &State, service: &Service, task: &Task) -> bool {
     let is_unfinished = update::is_paused(service) || update::is_under_way(service);
+    let has_node = || state.nodes().iter().any(|node| global::qualifies(service, node));
     task.desired < TaskState::Remove
         && state.node(&task.node_id).is_some_and(|node| {
-            (node.meta.version < service.meta.version || is_unfinished)
-                && constraint::satisfies(node, &task.spec)
+            constraint::satisfies(node, &task.spec)
                 && !constraint::satisfies(node, &service.spec.task_template)
+                && (node.meta.version < service.meta.version || is_unfinished || has_node())
         })
 }
 

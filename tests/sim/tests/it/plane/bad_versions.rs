@@ -298,3 +298,55 @@ fn a_bad_version_that_shifts_a_global_service_stops_no_task() {
         assert_eq!((working(&world), running(&world)), (0, 2), "{bad}");
     }
 }
+
+#[test]
+fn later_changes_keep_a_global_service_whose_move_has_failed() {
+    for (action, expected) in [("pause", "update paused"), ("continue", "update completed")] {
+        for bad in ["crash", "broken"] {
+            let mut world = deploy(
+                World::new(1, 3),
+                &format!("mode=global constraint=node.id==n1 action={action}"),
+            );
+            play(
+                &mut world,
+                &format!("update web constraint=node.id==n2 image={bad}; run 20s"),
+            );
+            play(
+                &mut world,
+                "update web shoal.note=1; run 20s; label n1 a=b; run 20s",
+            );
+            assert_eq!(working(&world), 1, "{action}: {bad}");
+            assert!(
+                message(&world).starts_with(expected),
+                "{bad}: {}",
+                message(&world)
+            );
+        }
+    }
+}
+
+#[test]
+fn an_update_continues_through_a_scaling_that_leaves_two_replicas() {
+    let mut world = deploy(World::new(1, 3), "replicas=3");
+    play(
+        &mut world,
+        "update web image=unhealthy; run 2s; update web replicas=2; run 5s",
+    );
+    assert_eq!((working(&world), &*message(&world)), (1, "update in progress"));
+}
+
+#[test]
+fn bad_versions_in_quick_succession_take_the_same_replica() {
+    let mut world = deploy(World::new(1, 3), "replicas=2 delay=3s monitor=5s");
+    play(
+        &mut world,
+        "update web replicas=3; run 10s; update web image=crash:2; run 1s",
+    );
+    for round in 0..8 {
+        play(
+            &mut world,
+            &format!("update web env=A={round} replicas={}; run 700ms", 2 + round % 2),
+        );
+        assert!(working(&world) > 0, "{round}");
+    }
+}

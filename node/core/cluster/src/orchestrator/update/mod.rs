@@ -56,7 +56,13 @@ struct Progress {
 }
 
 /// Takes the next slots in hand, finishes those that have come up, and says when to look again.
-pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slot]) -> Option<Time> {
+/// `is_moving` says that a global service still runs on a node that has no slot any more.
+pub(crate) fn advance(
+    scene: &mut Scene<'_, '_>,
+    service: &Service,
+    slots: &[Slot],
+    is_moving: bool,
+) -> Option<Time> {
     // A rebalance has two tasks in one slot on purpose. It stops as soon as the spec changes.
     if scene.held || rebalance::handover(service).is_some() {
         return None;
@@ -97,7 +103,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         stop(scene, service, &policy, cause);
         return None;
     }
-    let begins = !dirty.is_empty() && service.update_status.is_none();
+    let begins = (!dirty.is_empty() || is_moving) && service.update_status.is_none();
     if begins {
         dirty.extend(failures::without_attempts(scene, service, slots));
     }
@@ -139,8 +145,8 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     }
     let mut fetches = Fetches::default();
     dirty.retain(|slot| {
-        !(progress.retrying && slot.is_running())
-            && !(trial.is_in_doubt && costs_replica(slot))
+        let is_kept = (progress.retrying && slot.is_running()) || (trial.is_in_doubt && costs_replica(slot));
+        !is_kept
             && postponement(state, service, slot).is_none()
             && (overlaps(slot) || !fetches.delays(state, service, slot))
     });
@@ -155,13 +161,17 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         stop(scene, service, &policy, cause);
         return None;
     }
-    // What gets no requests loses nothing by being replaced first. A successor that may be stuck would hold its lane, so it is last.
+    // What gets no requests, or may be about to crash, loses least by being replaced first. A successor that may be stuck would hold its lane, so it is last.
     dirty.sort_by_cached_key(|slot| {
+        let is_settled = |old: &Task| {
+            !(old.by_update || old.restarts > 0) || has_run_for(old, policy.monitor, scene.now())
+        };
         let is_spared = slot.is_avoided(state) && slot.wanted().all(|old| fit::elsewhere(state, old));
         (
             slot.is_running(),
             !is_spared,
             is_on_closed_node(state, slot),
+            slot.wanted().any(|old| is_settled(old)),
             slot.number,
         )
     });

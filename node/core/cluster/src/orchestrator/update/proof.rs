@@ -5,7 +5,7 @@
 
 use super::deadline;
 use super::policy::UpdatePolicy;
-use super::status::{Cause, is_under_way};
+use super::status::{Cause, is_rolling_back, is_under_way};
 use crate::orchestrator::{Scene, current, is_dirty};
 use crate::replacement::is_serving;
 use crate::task::{is_desired, is_on_lost_node, is_over};
@@ -50,6 +50,8 @@ pub(super) fn judge(scene: &mut Scene<'_, '_>, service: &Service, has_begun: boo
         .is_some_and(|status| !policy.stops_at(status.failures + 1, status.slots));
     let on_trial = (service.on_trial || (has_begun && is_under_way(service)))
         && !tolerates_failure
+        // Its version has served before.
+        && !is_rolling_back(service)
         && state.managers_support(FeatureLevel::V8)
         && !is_proven(state, service, scene.now());
     if on_trial != service.on_trial {
