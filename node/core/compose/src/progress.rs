@@ -231,6 +231,8 @@ impl Watched {
         };
         let count = format!("{}/{wanted} {goal}", done.min(wanted));
         let last_end = replicas.ended.iter().max_by_key(|task| task.status.timestamp);
+        let mut known = self.failures.iter().flatten();
+        let is_earlier = known.any(|(id, why)| why.is_none() && last_end.is_some_and(|task| task.id == *id));
         match (unplaced, last_end.map(|task| why_ended(task))) {
             (_, Some(why)) if rollout.failed > 0 && !updating => (State::Failed, format!("failed: {why}")),
             _ if is_done && stable => (State::Ready, count),
@@ -241,7 +243,7 @@ impl Watched {
             }
             (Some(why), _) if pending_for >= PENDING_TIMEOUT => (State::Failed, why),
             (Some(why), _) => (State::Starting, format!("{count}: {why}")),
-            (_, Some(why)) => (State::Crashing, format!("{count}: {why}")),
+            (_, Some(why)) if !is_earlier => (State::Crashing, format!("{count}: {why}")),
             _ => match (replicas.starting.first(), blockage(service, seen)) {
                 (Some(replica), _) => (
                     State::Starting,

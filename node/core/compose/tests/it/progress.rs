@@ -123,3 +123,16 @@ fn an_idle_update_shows_what_holds_it() {
     observe(&mut watched, &seen);
     assert_eq!(watched[0].text, "0/1 running: node n is down");
 }
+
+#[test]
+fn the_error_of_an_earlier_task_is_no_progress() {
+    let (during, mut seen) = watch("", "", &["failed"]);
+    assert_eq!(during.text, "0/1 running: why");
+    seen.services[0].meta.updated_at = shoal_api_types::Timestamp::from_unix(1_000, 0);
+    let mut watched = [Watched::new("p_a", true)];
+    observe(&mut watched, &seen);
+    assert_eq!(
+        (watched[0].state, &*watched[0].text),
+        (State::Starting, "0/1 running")
+    );
+}
