@@ -21,15 +21,7 @@ pub fn failure_code(error: &anyhow::Error) -> u8 {
 
 /// Joins an error and its causes, each once: some errors already include their cause.
 pub fn error_message(error: &anyhow::Error) -> String {
-    let mut text = String::new();
-    for cause in error.chain().map(ToString::to_string) {
-        if text.is_empty() {
-            text = cause;
-        } else if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    shoal_api_types::os_error::reword(&text).into_owned()
+    shoal_api_types::os_error::message(error.as_ref())
 }
 
 /// The reader of our output has gone (`shoal logs x | head`). A broken connection to the daemon is another matter.

@@ -150,6 +150,9 @@ pub trait Services: Send + Sync {
     fn project_files(&self) -> Result<&dyn crate::ProjectFiles> {
         Err(crate::Error::not_implemented("storing project files"))
     }
+    fn stacks(&self) -> Result<&dyn crate::Stacks> {
+        Err(crate::Error::not_implemented("storing a stack's revisions"))
+    }
     fn records(&self) -> Result<&dyn crate::VolumeRecords> {
         Err(crate::Error::not_implemented("recording volumes"))
     }

@@ -24,6 +24,9 @@ pub(crate) type Sender = http1::SendRequest<Payload>;
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + ?Sized> Duplex for T {}
 
+/// Opens a connection to a server in this process.
+pub type Dial = Arc<dyn Fn() -> Box<dyn Duplex> + Send + Sync>;
+
 /// A target made ready: certificates are read once.
 #[derive(Clone)]
 pub(crate) struct Connector {
@@ -32,6 +35,8 @@ pub(crate) struct Connector {
     /// A second name to accept in the server's certificate, and whether it has proved necessary.
     alias: Option<Arc<(String, AtomicBool)>>,
     timeout: Option<Duration>,
+    /// Replaces the target.
+    dial: Option<Dial>,
 }
 
 impl Connector {
@@ -45,7 +50,13 @@ impl Connector {
             tls,
             alias: None,
             timeout: None,
+            dial: None,
         })
+    }
+
+    pub(crate) fn with_dial(self, dial: Dial) -> Connector {
+        let dial = Some(dial);
+        Connector { dial, ..self }
     }
 
     pub(crate) fn with_tls(self, config: ClientConfig) -> Connector {
@@ -63,6 +74,7 @@ impl Connector {
             tls: self.tls.clone(),
             alias: (!alias.is_empty()).then(|| Arc::new((alias.into(), AtomicBool::new(false)))),
             timeout,
+            dial: None,
         }
     }
 
@@ -72,6 +84,9 @@ impl Connector {
     }
 
     pub(crate) async fn open(&self) -> Result<Box<dyn Duplex>> {
+        if let Some(dial) = &self.dial {
+            return Ok(dial());
+        }
         let failed = |source| self.failed(source);
         match &self.target {
             #[cfg(unix)]

@@ -20,7 +20,7 @@ mod upgrade;
 mod user_socket;
 mod users;
 
-pub use connect::Duplex;
+pub use connect::{Dial, Duplex};
 pub use context::{context_in_use, resolve};
 pub use context_store::{Context, Contexts};
 pub use error::{Error, Result};

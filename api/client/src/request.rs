@@ -1,6 +1,6 @@
 //! Calls. Each has its own connection, or its own stream of a shared link, so that a long one never delays another.
 
-use crate::connect::{Connector, Duplex, Payload, handshake};
+use crate::connect::{Connector, Dial, Duplex, Payload, handshake};
 use crate::error::{Error, Result};
 use crate::link::{Brief, Link};
 use crate::target::Target;
@@ -62,6 +62,13 @@ impl Client {
             Connector::new(target)?,
             HeaderMap::from_iter(headers),
         ))
+    }
+
+    /// A client of a server in this process.
+    pub fn over(dial: Dial) -> Result<Client> {
+        let client = Client::new(Target::Unix(Default::default()))?;
+        let connector = client.connector.with_dial(dial);
+        Ok(Client { connector, ..client })
     }
 
     fn with(connector: Connector, headers: HeaderMap) -> Client {

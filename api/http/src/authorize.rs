@@ -92,7 +92,9 @@ fn has_keys(path: &str) -> bool {
         "/shoal/backups/recover",
         "/shoal/backup-jobs",
     ];
-    path.ends_with("/auth") || backups.iter().any(|route| path.starts_with(route))
+    // A deploy has registry logins. A plugin receives each of its writes instead.
+    let is_deploy = path.starts_with("/shoal/stacks/") && path.ends_with("/deploy");
+    is_deploy || path.ends_with("/auth") || backups.iter().any(|route| path.starts_with(route))
 }
 
 /// Whether the body is a byte stream rather than JSON.

@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use shoal_api_backend::{BoxStream, Error};
 use shoal_api_types::auth::AuthConfig;
+use shoal_api_types::swarm::StackChange;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -81,6 +82,12 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), Failure> {
     }
     let message = format!("unsupported Content-Type header ({kind}): must be 'application/json'");
     Err(Error::invalid(message).into())
+}
+
+/// Not decoded by Go's rules, because only our own client sends it.
+pub(crate) async fn stack_change(body: Body) -> Result<StackChange, Failure> {
+    let invalid = |error| Error::invalid(format!("could not read the change of the stack: {error}"));
+    Ok(serde_json::from_slice(&read_any_type(body).await?).map_err(invalid)?)
 }
 
 /// A body that is passed on as it comes.

@@ -47,6 +47,12 @@ impl Router {
         self.daemon_ports.get_or_init(|| ports);
     }
 
+    /// For the leader's writes of a stack, which the plugins have allowed in advance.
+    pub fn without_authorizer(mut self) -> Self {
+        self.authorizer = None;
+        self
+    }
+
     /// Checks every client's request and its response with `authorizer`.
     pub fn authorized_by(mut self, authorizer: Arc<dyn Authorizer>) -> Self {
         self.authorizer = Some(authorizer);

@@ -88,6 +88,7 @@ pub(crate) async fn serve_connection<IO>(
         caller: client.caller.map(Arc::new),
         certificates: client.certificates.into(),
         socket: client.socket,
+        planned: None,
     };
     let (router, streams) = (Arc::new(router), client.streams);
     let service = service_fn(move |request: http::Request<Incoming>| {

@@ -8,6 +8,19 @@ use std::borrow::Cow;
 
 const MARK: &str = " (os error ";
 
+/// An error and its causes on one line, without those that it quotes already.
+pub fn message(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
+        if text.is_empty() {
+            text = cause;
+        } else if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    reword(&text).into_owned()
+}
+
 /// Rewrites every OS error in a message. Text that only resembles one is unchanged.
 pub fn reword(message: &str) -> Cow<'_, str> {
     let mut out = String::new();

@@ -5,7 +5,8 @@ use parking_lot::Mutex;
 use shoal_api_backend::{
     BoxStream, Builds, Bytes, Duplex, Events, LogStream, Logs, MeasureUsage, Ping, Result, System,
 };
-use shoal_api_http::{Access, Peer, Router, serve_duplex};
+use shoal_api_http::{Access, Peer, Router, serve_as, serve_duplex};
+use shoal_api_types::access::Identity;
 use shoal_api_types::auth::{AuthConfig, AuthResponse};
 use shoal_api_types::event::EventMessage;
 use shoal_api_types::system::{DiskUsage, Info, Version};
@@ -44,6 +45,18 @@ impl host::Http for TunnelledApi {
             closed: connection.closed(),
         };
         tokio::spawn(serve_duplex(Box::new(connection), self.api.clone(), peer));
+    }
+
+    fn serve_as(&self, connection: Box<dyn Duplex>, author: Identity) {
+        let caller = shoal_api_backend::Caller {
+            identity: author,
+            revoked: Default::default(),
+        };
+        tokio::spawn(serve_as(
+            connection,
+            self.api.clone().without_authorizer(),
+            caller,
+        ));
     }
 
     async fn post(

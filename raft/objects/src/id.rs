@@ -129,6 +129,7 @@ ids! {
     ConfigId,
     VolumeId,
     WebhookId,
+    RevisionId,
     StandbyId,
     BackupTargetId,
     BackupSourceId,

@@ -27,6 +27,7 @@ pub mod proposal;
 #[cfg(test)]
 mod released;
 pub mod replica_move;
+pub mod revision;
 pub mod secret;
 pub mod service;
 pub mod service_image;
@@ -46,7 +47,7 @@ pub use feature_level::{FeatureLevel, RequiredLevels};
 pub use health::{Absence, Condition, ConditionKind, Hold, HoldReason};
 pub use id::{
     BackupSourceId, BackupTargetId, CertificateId, ClusterId, ConfigId, IdSource, IngressId, NetworkId,
-    NodeId, RaftId, SecretId, ServiceId, StandbyId, TaskId, VolumeId, WebhookId,
+    NodeId, RaftId, RevisionId, SecretId, ServiceId, StandbyId, TaskId, VolumeId, WebhookId,
 };
 pub use image::{HELD_IMAGES_MAX, held_image, image_key};
 pub use ingress::{HttpRoutes, Ingress, Proxy, ProxyReport};
@@ -57,6 +58,7 @@ pub use node::{Availability, Membership, Node, NodeDescription, NodeSpec, NodeSt
 pub use object::{Kind, Object};
 pub use proposal::{Event, Proposal, Refusal, Write};
 pub use replica_move::{Companion, MoveOutcome, MovePhase, MovedVolume, ReplicaMove};
+pub use revision::{Concealed, Revision, ServiceVersion};
 pub use secret::{Config, ConfigSpec, Secret, SecretSpec, Templating};
 pub use service::{
     ContainerSpec, Endpoint, EndpointSpec, PortConfig, RestartPolicy, Service, ServiceMode, ServiceSpec,

@@ -3,8 +3,8 @@
 use crate::meta::Meta;
 use crate::volume_record::Volume;
 use crate::{
-    BackupSource, BackupTarget, Certificate, Cluster, Config, Ingress, Network, Node, Proxy, Secret, Service,
-    Standby, Task, Webhook,
+    BackupSource, BackupTarget, Certificate, Cluster, Config, Ingress, Network, Node, Proxy, Revision,
+    Secret, Service, Standby, Task, Webhook,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -26,6 +26,7 @@ pub enum Kind {
     Ingress,
     Certificate,
     Proxy,
+    Revision,
 }
 
 /// Shared with the table that holds it: an event copies nothing.
@@ -46,6 +47,7 @@ pub enum Object {
     Ingress(Arc<Ingress>),
     Certificate(Arc<Certificate>),
     Proxy(Arc<Proxy>),
+    Revision(Arc<Revision>),
 }
 
 macro_rules! each {
@@ -66,6 +68,7 @@ macro_rules! each {
             Object::Ingress($o) => $body,
             Object::Certificate($o) => $body,
             Object::Proxy($o) => $body,
+            Object::Revision($o) => $body,
         }
     };
 }
@@ -88,6 +91,7 @@ impl Object {
             Object::Ingress(_) => Kind::Ingress,
             Object::Certificate(_) => Kind::Certificate,
             Object::Proxy(_) => Kind::Proxy,
+            Object::Revision(_) => Kind::Revision,
         }
     }
 
@@ -117,6 +121,7 @@ impl Object {
             Object::Ingress(o) => o.name.clone(),
             Object::Certificate(o) => o.name.clone(),
             Object::Proxy(o) => o.name.clone(),
+            Object::Revision(o) => o.stack.clone(),
         }
     }
 }
@@ -145,5 +150,6 @@ from!(
     BackupSource,
     Ingress,
     Certificate,
-    Proxy
+    Proxy,
+    Revision
 );

@@ -119,6 +119,15 @@ impl ResolvedImage {
         own.map(|image| image.id.as_str())
     }
 
+    /// A reference to this content under `name` that no later change of the tag affects. None if the platforms have own builds.
+    pub fn exact_reference(&self, name: &str) -> Option<String> {
+        match (self.own_ids().next(), &self.platforms[..]) {
+            (None, _) if !self.digest.is_empty() => Some(format!("{name}@{}", self.digest)),
+            (_, [only]) => Some(only.id.clone()),
+            _ => None,
+        }
+    }
+
     /// Its ids and its digest.
     pub fn references(&self) -> impl Iterator<Item = &str> {
         let ids = self.platforms.iter().map(|image| image.id.as_str());

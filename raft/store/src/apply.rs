@@ -9,7 +9,8 @@ use crate::state::{Holds, State};
 use crate::table::Row;
 use shoal_raft_objects::{
     BackupSource, BackupTarget, Certificate, Cluster, Config, Event, Ingress, Kind, Meta, Network, Node,
-    Object, Proposal, Proxy, RaftId, Refusal, Secret, Service, Standby, Task, Time, Volume, Webhook, Write,
+    Object, Proposal, Proxy, RaftId, Refusal, Revision, Secret, Service, Standby, Task, Time, Volume,
+    Webhook, Write,
 };
 use std::sync::Arc;
 
@@ -102,6 +103,7 @@ impl State {
                 Object::Ingress(o) => create::<Ingress>(self, at, o).map(Some),
                 Object::Certificate(o) => create::<Certificate>(self, at, o).map(Some),
                 Object::Proxy(o) => create::<Proxy>(self, at, o).map(Some),
+                Object::Revision(o) => create::<Revision>(self, at, o).map(Some),
             },
             Write::Update { object, touched } => match object {
                 Object::Cluster(o) => update::<Cluster>(self, at, o, *touched, |_, _| Ok(())),
@@ -125,6 +127,7 @@ impl State {
                 Object::Ingress(o) => update::<Ingress>(self, at, o, *touched, |_, _| Ok(())),
                 Object::Certificate(o) => update::<Certificate>(self, at, o, *touched, |_, _| Ok(())),
                 Object::Proxy(o) => update::<Proxy>(self, at, o, *touched, |_, _| Ok(())),
+                Object::Revision(o) => update::<Revision>(self, at, o, *touched, |_, _| Ok(())),
             },
             Write::Spec { object, version } => match object {
                 Object::Cluster(o) => {
@@ -145,7 +148,8 @@ impl State {
                 | Object::BackupSource(_)
                 | Object::Ingress(_)
                 | Object::Certificate(_)
-                | Object::Proxy(_) => Err(Refusal::Invalid(format!(
+                | Object::Proxy(_)
+                | Object::Revision(_) => Err(Refusal::Invalid(format!(
                     "{:?} {} has no spec",
                     object.kind(),
                     object.id()
@@ -183,6 +187,7 @@ impl State {
                 Kind::Ingress => delete::<Ingress>(self, id, *touched),
                 Kind::Certificate => delete::<Certificate>(self, id, *touched),
                 Kind::Proxy => delete::<Proxy>(self, id, *touched),
+                Kind::Revision => delete::<Revision>(self, id, *touched),
             },
         }
     }

@@ -4,8 +4,9 @@ use crate::state::State;
 use crate::table::Table;
 use shoal_raft_objects::{
     BackupSource, BackupSourceId, BackupTarget, BackupTargetId, Certificate, CertificateId, Cluster, Config,
-    ConfigId, FeatureLevel, Ingress, Network, NetworkId, Node, NodeId, Proxy, RaftId, Secret, SecretId,
-    Service, ServiceId, Standby, StandbyId, Task, TaskId, Time, Volume, VolumeId, Webhook, WebhookId,
+    ConfigId, FeatureLevel, Ingress, Network, NetworkId, Node, NodeId, Proxy, RaftId, Revision, RevisionId,
+    Secret, SecretId, Service, ServiceId, Standby, StandbyId, Task, TaskId, Time, Volume, VolumeId, Webhook,
+    WebhookId,
 };
 use std::sync::Arc;
 
@@ -41,6 +42,7 @@ impl State {
         backup_source, backup_sources: BackupSource by BackupSourceId;
         certificate, certificates: Certificate by CertificateId;
         proxy, proxies: Proxy by NodeId;
+        revision, revisions: Revision by RevisionId;
     }
 
     /// Index of the last log entry that this state has seen.

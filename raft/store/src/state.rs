@@ -5,8 +5,8 @@ use crate::table::{Index, Row, Table, TaskIndex};
 use imbl::{OrdMap, OrdSet};
 use shoal_raft_objects::{
     BackupSource, BackupTarget, Certificate, Cluster, Config, Ingress, Kind, Network, NetworkId, Node,
-    NodeId, Object, Proxy, RaftId, Secret, Service, ServiceId, Standby, StandbyId, Task, TaskSpec, Time,
-    Volume, Webhook,
+    NodeId, Object, Proxy, RaftId, Revision, Secret, Service, ServiceId, Standby, StandbyId, Task, TaskSpec,
+    Time, Volume, Webhook,
 };
 use std::sync::Arc;
 
@@ -32,6 +32,7 @@ pub struct State {
     pub(crate) ingresses: Table<Ingress>,
     pub(crate) certificates: Table<Certificate>,
     pub(crate) proxies: Table<Proxy>,
+    pub(crate) revisions: Table<Revision>,
     pub(crate) task_index: TaskIndex,
     pub(crate) services_by_network: Index<NetworkId, ServiceId>,
     pub(crate) services_by_host: Index<String, ServiceId>,
@@ -67,7 +68,7 @@ macro_rules! plain {
 }
 plain!(Cluster in clusters, Network in networks, Secret in secrets, Config in configs, Volume in volumes, Webhook in webhooks);
 plain!(BackupTarget in backup_targets, BackupSource in backup_sources);
-plain!(Ingress in ingresses, Certificate in certificates, Proxy in proxies);
+plain!(Ingress in ingresses, Certificate in certificates, Proxy in proxies, Revision in revisions);
 
 impl Holds<Service> for State {
     fn table(&self) -> &Table<Service> {
@@ -194,6 +195,7 @@ impl State {
             Object::Ingress(o) => self.restore_row::<Ingress>(o),
             Object::Certificate(o) => self.restore_row::<Certificate>(o),
             Object::Proxy(o) => self.restore_row::<Proxy>(o),
+            Object::Revision(o) => self.restore_row::<Revision>(o),
         }
     }
 
@@ -231,6 +233,7 @@ impl State {
             .chain(all(&self.ingresses))
             .chain(all(&self.certificates))
             .chain(all(&self.proxies))
+            .chain(all(&self.revisions))
     }
 
     /// One object of any kind.
@@ -254,6 +257,7 @@ impl State {
             Kind::Ingress => one(&self.ingresses, id),
             Kind::Certificate => one(&self.certificates, id),
             Kind::Proxy => one(&self.proxies, id),
+            Kind::Revision => one(&self.revisions, id),
         }
     }
 }
@@ -280,5 +284,6 @@ impl PartialEq for State {
             && same(&self.ingresses, &other.ingresses)
             && same(&self.certificates, &other.certificates)
             && same(&self.proxies, &other.proxies)
+            && same(&self.revisions, &other.revisions)
     }
 }

@@ -7,6 +7,7 @@ use crate::access::Access;
 use axum::body::Body;
 use futures_util::StreamExt;
 use shoal_api_backend::Caller;
+use shoal_api_types::swarm::PlannedRequest;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub(crate) struct Origin {
     /// The client's, in DER; empty without TLS.
     pub certificates: Arc<[Vec<u8>]>,
     pub socket: ClientSocket,
+    /// All requests of the deploy that this one rehearses.
+    pub planned: Option<Arc<[PlannedRequest]>>,
 }
 
 /// A second handle on the client's connection, to wait for its end.

@@ -9,12 +9,13 @@ mod lookup;
 mod marks;
 mod next;
 mod path;
+mod rehearsal;
 mod roles;
 
 use crate::access::Access;
 use crate::authorize;
 use crate::connection::Origin;
-use crate::reply::Answer;
+use crate::reply::{self, Answer};
 use crate::router::Router;
 use axum::response::{IntoResponse, Response};
 use forwarding::{leader, other_node};
@@ -28,8 +29,16 @@ const LAYERS: &[Layer] = &[
     |request, next| Box::pin(path::normalize(request, next)),
     |request, next| Box::pin(roles::enforce(request, next)),
     |request, next| Box::pin(access(request, next)),
+    |request, next| Box::pin(rehearsal::check(request, next, CHECKS)),
     |request, next| Box::pin(other_node(request, next)),
     |request, next| Box::pin(leader(request, next)),
+];
+
+/// For a request that is only rehearsed.
+const CHECKS: &[Layer] = &[
+    |request, next| Box::pin(authorize(request, next)),
+    |request, next| Box::pin(roles::enforce(request, next)),
+    |_, _| Box::pin(async { Ok(reply::no_content()) }),
 ];
 
 pub(crate) async fn run(router: &Router, request: Request, origin: &Origin) -> Response {

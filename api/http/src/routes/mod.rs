@@ -25,6 +25,7 @@ mod project_files;
 mod recreate;
 mod secrets;
 mod services;
+mod stacks;
 mod standbys;
 mod streams;
 mod swarm;
@@ -58,6 +59,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(volume_data::routes())
         .merge(volume_records::routes())
         .merge(ingress::routes())
+        .merge(stacks::routes())
         .merge(standbys::routes())
         .merge(project_files::routes())
         .merge(swarm::routes())

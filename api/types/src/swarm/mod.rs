@@ -16,6 +16,7 @@ pub mod run_options;
 mod secret;
 mod service;
 mod stack_lock;
+mod stack_revision;
 mod standby;
 pub mod stored;
 mod task;
@@ -54,6 +55,10 @@ pub use service::{
     UpdateStatus, VirtualIp,
 };
 pub use stack_lock::{LockAction, STACK_LOCK_LEASE, StackLockRequest};
+pub use stack_revision::{
+    OutputLine, PlannedRequest, RevisionKind, RevisionOutcome, STACK_CHANGE_BYTES_MAX, STACK_NOTES_MAX,
+    StackChange, StackChangeResponse, StackHistory, StackOutput, StackProgress, StackRevision, Tone,
+};
 pub use standby::{
     KeptVolume, PastPromotion, PromoteRequest, PromoteResponse, StandbyPoint, StandbyProblem,
     StandbyProblemKind, StandbyState, StandbyStatus,

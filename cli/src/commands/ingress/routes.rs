@@ -82,7 +82,8 @@ pub fn notes(routes: &[RouteStatus]) -> Vec<String> {
 }
 
 /// Prints a deployed stack's URLs. The deploy has succeeded, so any fault is only a warning.
-pub async fn print_of_stack(s: &Session, stack: &str, quiet: bool) {
+/// Omits the URLs if there are more than `urls_max`.
+pub async fn print_of_stack(s: &Session, stack: &str, urls_max: usize) {
     let mut status = match fetch(s).await {
         Ok(status) => status,
         Err(error) => return eprintln!("WARNING: could not list the stack's URLs: {error}"),
@@ -91,7 +92,7 @@ pub async fn print_of_stack(s: &Session, stack: &str, quiet: bool) {
     for route in status
         .routes
         .iter()
-        .filter(|route| route.error.is_empty() && !quiet)
+        .filter(|route| route.error.is_empty() && status.routes.len() <= urls_max)
     {
         let remark = match route.certificate.as_ref().map(|certificate| certificate.state) {
             Some(CertificateState::Pending) => " (certificate pending: see `shoal ingress status`)",

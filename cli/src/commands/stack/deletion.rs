@@ -1,6 +1,7 @@
 //! The volumes of `stack rm --volumes`.
 
-use super::{api, changes};
+use super::api;
+use super::console::painted;
 use crate::commands::cluster_list;
 use crate::commands::volume::records;
 use crate::leaf::Session;
@@ -12,6 +13,7 @@ use serde_json::Value as Json;
 use shoal_api_types::swarm::{CopyState, Node, Service};
 use shoal_api_types::volume::Volume;
 use shoal_node_core_compose::removal::{Fate, fate};
+use shoal_node_stacks::changes;
 use std::time::{Duration, Instant};
 
 /// A node removes a task's container a little after the task has stopped.
@@ -93,7 +95,7 @@ pub async fn delete(s: &Session, stack: &str, volumes: &[Volume]) -> Result<u8> 
                     eprintln!("could not delete the volume {name}: {error}");
                     status = 1;
                 }
-                _ => println!("{}", changes::removed("volume", name)),
+                _ => println!("{}", painted(&changes::removed("volume", name))),
             }
             break;
         }

@@ -1,97 +1,117 @@
-//! `stack deploy`: checks, builds, writes and waits. Each write follows from the cluster's state, so a repeated command continues.
+//! `stack deploy`: checks, builds and uploads, and then has the leader apply the stack.
 
+use super::console::Console;
 use super::lock::Lock;
+use super::notes::Notes;
 use super::project::Project;
-use super::{api, changes, files, images, pruning, selinux, volumes, watch};
+use super::{api, files, images, revisions, selinux, volumes};
 use crate::commands::image::args::auth;
 use crate::commands::ingress::routes;
-use crate::commands::service::stopping;
 use crate::leaf::Session;
 use crate::parse::{filtered, list, on, text};
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow, ensure};
 use clap::ArgMatches;
-use http::HeaderMap;
-use shoal_api_types::labels::{HTTP_HOST, HTTP_TLS, VOLUME_LEAVE};
-use shoal_api_types::swarm::{PlannedVolume, Service, ServiceCommand, Task};
+use shoal_api_types::labels::HTTP_HOST;
+use shoal_api_types::swarm::{PlannedVolume, StackChange, Task};
 use shoal_node_core_access::confine::host_access;
 use shoal_node_core_access::http::check_domains;
-use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::{
-    Action, Cluster, ContentKind, Finding, Findings, Plan, Stack, Step, fit, jobs, plan, removal, selection,
-    translate, undo, unset,
+    Action, Cluster, Finding, Plan, Stack, Step, fit, history, plan, selection, translate, unset,
 };
-use std::collections::BTreeSet;
+use shoal_node_stacks::api::LOGIN_HEADER;
+use shoal_node_stacks::{Checkpoint, Deploy, Host};
+use std::collections::BTreeMap;
+
+/// With its last line, an unchanged deploy prints three.
+const UNCHANGED_URLS_MAX: usize = 2;
+
+/// What the last check before the writes has found.
+struct Reserved {
+    volumes: Vec<PlannedVolume>,
+    changes_services: bool,
+    logins: BTreeMap<String, String>,
+}
 
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let project = Project::load(m)?;
     let lock = Lock::take(s, m, &project.name, "deploy").await?;
+    lock.on_interruption("nothing was deployed");
     lock.during(deploy(s, m, &project, &lock)).await
 }
 
 async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> Result<u8> {
-    let (mut stack, cluster, outbox) = load(s, m, project).await?;
-    report(m, &check(s, m, &stack, &cluster).await?.0.findings)?;
+    let quiet = on(m, "quiet");
+    let history = revisions::fetch(s, &project.name).await?;
+    let earlier = history.as_ref().map(|history| history.notes.clone());
+    let notes = Notes::new(m, earlier.unwrap_or_default());
+    let (mut stack, cluster, outbox) = load(s, m, project, &notes).await?;
+    let plan = check(s, m, &stack, &cluster).await?.0;
+    // These notes name dangers to the data of the services that change.
+    notes.print(&plan.findings, changes_services(&plan))?;
     images::resolve(s, m, project, &mut stack, false).await?;
     files::send(s, m, &stack.name, &outbox).await?;
-    let incomplete = "the deploy is incomplete (remove the cause, then repeat it)";
     lock.confirm().await?;
-    let planned = api::retry(async || reserve_volumes(s, m, &stack).await).await?;
-    if !on(m, "quiet") {
-        volumes::print(&stack, &planned);
+    let reserved = api::retry(async || reserve(s, m, &stack, &notes).await).await?;
+    let is_verbose = reserved.changes_services && !quiet;
+    if is_verbose {
+        volumes::print(&stack, &reserved.volumes);
     }
-    api::retry(async || write_resources(s, m, &stack).await)
-        .await
-        .context(incomplete)?;
-    let before = cluster;
-    // Only now is it known whose secrets have changed.
-    let (cluster, tasks) = api::retry(async || read(s, &stack).await).await?;
-    let renewed = renewed_certificates(&stack, &before, &cluster);
-    for name in &renewed {
-        say(m, changes::renewed(name));
+    let deploy = Deploy {
+        stack,
+        prune: on(m, "prune"),
+        keep_failed: on(m, "keep-failed") || on(m, "allow-pending"),
+        logins: reserved.logins,
+    };
+    let (stack, console) = (&deploy.stack, Console::new(s, &project.name, quiet));
+    // A first revision keeps the managers from going back to 0.4.0, which an unchanged deploy should not do.
+    let is_stored = history.is_some_and(|history| reserved.changes_services || !history.revisions.is_empty());
+    let applied = if is_stored {
+        let change = StackChange {
+            commit: files::commit(&project.directory),
+            notes: notes.digests(),
+            deploy: Some(serde_json::to_value(&deploy)?),
+            ..StackChange::default()
+        };
+        revisions::apply(&console, m, lock, change).await
+    } else {
+        apply_here(&console, m, lock, &deploy).await.map(Some)
+    };
+    let waits = !on(m, "detach");
+    if waits {
+        files::print_warnings(s, &stack.name).await;
     }
-    let stopped = jobs::stopped_by(&plan(&stack, &cluster, &tasks, on(m, "prune")));
-    watch::until_jobs_end(s, m, &stack.name, &stopped).await?;
-    lock.confirm().await?;
-    let mut written = BTreeSet::new();
-    let applied = api::retry(async || write_services(s, m, &stack, &mut written).await);
-    let watched = applied.await.context(incomplete)?;
-    if on(m, "detach") {
-        print_urls(s, m, &stack).await;
-        return Ok(0);
+    let summary = applied?;
+    if waits && is_verbose {
+        volumes::print_generated(s, stack, &reserved.volumes).await;
     }
-    let ready = watch::until_ready(s, m, &stack.name, watched, on(m, "quiet")).await;
-    files::print_warnings(s, &stack.name).await;
-    ready?;
-    if !on(m, "quiet") {
-        volumes::print_generated(s, &stack, &planned).await;
+    if has_routes(stack) {
+        let urls_max = match (quiet, is_verbose) {
+            (true, _) => 0,
+            (false, false) => UNCHANGED_URLS_MAX,
+            (false, true) => usize::MAX,
+        };
+        routes::print_of_stack(s, &stack.name, urls_max).await;
     }
-    print_urls(s, m, &stack).await;
-    match written.len() {
-        0 if renewed.is_empty() => say(m, format!("Stack {} is up to date", stack.name)),
-        count => say(
-            m,
-            format!(
-                "Stack {} is deployed: {count} of {} services changed",
-                stack.name,
-                stack.selected().count()
-            ),
-        ),
+    if let Some(summary) = summary.filter(|_| waits && !quiet) {
+        println!("{summary}");
     }
     Ok(0)
 }
 
-/// The replaced secrets that the ingress serves. They change no service.
-fn renewed_certificates<'a>(stack: &'a Stack, before: &Cluster, after: &Cluster) -> BTreeSet<&'a str> {
-    let id = |cluster: &Cluster, name: &str| {
-        cluster
-            .content(ContentKind::Secret, name)
-            .map(|secret| secret.id.clone())
-    };
-    stack
-        .selected()
-        .filter_map(|service| service.spec.labels.get(HTTP_TLS)?.strip_prefix("secret:"))
-        .filter(|name| id(before, name).is_some_and(|old| Some(old) != id(after, name)))
-        .collect()
+/// For a deploy that the cluster does not store. Returns the last line.
+async fn apply_here(console: &Console<'_>, m: &ArgMatches, lock: &Lock, deploy: &Deploy) -> Result<String> {
+    let fallback = history::unstored_fallback(&api::retry(async || console.live().await).await?);
+    lock.confirm().await?;
+    lock.on_interruption("the deploy may be incomplete: repeat it");
+    let ending = console
+        .applier(m)
+        .deploy(deploy, &fallback, Checkpoint::default())
+        .await;
+    ending.result.map_err(|error| anyhow!(error))
+}
+
+fn changes_services(plan: &Plan<'_>) -> bool {
+    !plan.pruned.is_empty() || plan.steps.iter().any(|step| step.action != Action::Keep)
 }
 
 fn has_routes(stack: &Stack) -> bool {
@@ -100,14 +120,13 @@ fn has_routes(stack: &Stack) -> bool {
         .any(|service| service.spec.labels.contains_key(HTTP_HOST))
 }
 
-async fn print_urls(s: &Session, m: &ArgMatches, stack: &Stack) {
-    if has_routes(stack) {
-        routes::print_of_stack(s, &stack.name, on(m, "quiet")).await;
-    }
-}
-
-pub async fn load(s: &Session, m: &ArgMatches, project: &Project) -> Result<(Stack, Cluster, files::Outbox)> {
-    let mut cluster = api::retry(async || api::cluster(s).await).await?;
+pub async fn load(
+    s: &Session,
+    m: &ArgMatches,
+    project: &Project,
+    notes: &Notes,
+) -> Result<(Stack, Cluster, files::Outbox)> {
+    let mut cluster = api::retry(async || api::cluster(&s.client).await).await?;
     if let Some(name) = text(m, "data-node") {
         ensure!(
             cluster.nodes.iter().any(|node| node.description.hostname == name),
@@ -117,7 +136,7 @@ pub async fn load(s: &Session, m: &ArgMatches, project: &Project) -> Result<(Sta
     let (mut stack, mut findings) = translate(&project.document, &project.name, &cluster.nodes, project);
     selinux::drop_unless_admin(s, &mut stack, &cluster, &mut findings).await?;
     if !findings.refusals.is_empty() {
-        report(m, &findings)?;
+        notes.report(&findings)?;
     }
     stack.target = api::retry(async || volumes::target(s, m, &stack.name).await).await?;
     selection::select(&mut stack, list(m, "services")).map_err(|why| anyhow!(why))?;
@@ -129,10 +148,10 @@ pub async fn load(s: &Session, m: &ArgMatches, project: &Project) -> Result<(Sta
     if !on(m, "allow-unset") {
         findings.refusals.extend(blanked(project, &stack, &cluster));
     }
-    report(m, &findings)?;
+    notes.report(&findings)?;
     let (outbox, findings) = files::attach(s, m, project, &mut stack, &mut cluster).await?;
-    report(m, &findings)?;
-    report(m, &selection::narrow(&mut stack, &cluster))?;
+    notes.report(&findings)?;
+    notes.report(&selection::narrow(&mut stack, &cluster))?;
     Ok((stack, cluster, outbox))
 }
 
@@ -154,19 +173,40 @@ fn blanked(project: &Project, stack: &Stack, cluster: &Cluster) -> Vec<Finding> 
     )
 }
 
-async fn read(s: &Session, stack: &Stack) -> Result<(Cluster, Vec<Task>)> {
-    tokio::try_join!(api::cluster(s), api::up_to_date_tasks(s, &stack.name))
-}
-
 /// Stores the node of each group. The cluster is read again, because a build may have taken long.
-async fn reserve_volumes(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<Vec<PlannedVolume>> {
-    let (cluster, tasks) = read(s, stack).await?;
+async fn reserve(s: &Session, m: &ArgMatches, stack: &Stack, notes: &Notes) -> Result<Reserved> {
+    let (cluster, tasks) = tokio::try_join!(
+        api::cluster(&s.client),
+        api::up_to_date_tasks(&s.client, &stack.name)
+    )?;
     let mut plan = plan(stack, &cluster, &tasks, on(m, "prune"));
     refuse_admins_services(s, &mut plan).await?;
-    let planned = volumes::ask(s, m, stack, &mut plan, &cluster, true).await?;
+    let volumes = volumes::ask(s, m, stack, &mut plan, &cluster, true).await?;
     // The first check has printed the notes.
     plan.findings.notes.clear();
-    report(m, &plan.findings).map(|()| planned)
+    notes.report(&plan.findings)?;
+    Ok(Reserved {
+        volumes,
+        changes_services: changes_services(&plan),
+        logins: logins(s, m, &plan).await?,
+    })
+}
+
+async fn logins(s: &Session, m: &ArgMatches, plan: &Plan<'_>) -> Result<BTreeMap<String, String>> {
+    let mut logins = BTreeMap::new();
+    for step in plan.steps.iter().filter(|_| on(m, "with-registry-auth")) {
+        let headers = auth(step.service.image());
+        let Some(login) = headers.get(LOGIN_HEADER) else {
+            continue;
+        };
+        if needs_admin(s, step).await?.is_some() {
+            let key = &step.service.key;
+            eprintln!("note: services.{key}: keeps its registry login, because only an admin may change it");
+        } else {
+            logins.insert(step.spec.name.clone(), login.to_str()?.to_owned());
+        }
+    }
+    Ok(logins)
 }
 
 /// The plan, with what will not fit among its findings, and the places of its volumes.
@@ -176,7 +216,7 @@ pub async fn check<'a>(
     stack: &'a Stack,
     cluster: &'a Cluster,
 ) -> Result<(Plan<'a>, Vec<PlannedVolume>)> {
-    let tasks = api::retry(async || api::up_to_date_tasks(s, &stack.name).await).await?;
+    let tasks = api::retry(async || api::up_to_date_tasks(&s.client, &stack.name).await).await?;
     let mut plan = plan(stack, cluster, &tasks, on(m, "prune"));
     if plan.steps.iter().any(|step| step.action != Action::Keep) {
         let path = filtered("/tasks", &["desired-state=running".into()])?;
@@ -211,7 +251,7 @@ async fn needs_admin(s: &Session, step: &Step<'_>) -> Result<Option<String>> {
     }
 }
 
-/// The daemon would refuse these writes only after the earlier ones.
+/// The daemon would refuse these only after the builds, or if it is of an earlier release, after other writes.
 async fn refuse_admins_services(s: &Session, plan: &mut Plan<'_>) -> Result<()> {
     for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
         if let Some(setting) = needs_admin(s, step).await? {
@@ -235,168 +275,4 @@ async fn refuse_foreign_domains(s: &Session, plan: &mut Plan<'_>) -> Result<()> 
         }
     }
     Ok(())
-}
-
-/// Fails with the refusals, or prints the notes.
-pub fn report(m: &ArgMatches, findings: &Findings) -> Result<()> {
-    let lines: Vec<String> = findings
-        .refusals
-        .iter()
-        .map(|refusal| format!("  {refusal}"))
-        .collect();
-    ensure!(
-        lines.is_empty(),
-        "the stack cannot be deployed, and nothing was changed:\n{}",
-        lines.join("\n")
-    );
-    findings
-        .notes
-        .iter()
-        .filter(|_| !on(m, "quiet"))
-        .for_each(|note| eprintln!("note: {note}"));
-    Ok(())
-}
-
-fn say(m: &ArgMatches, line: String) {
-    if !on(m, "quiet") {
-        println!("{line}");
-    }
-}
-
-async fn write_resources(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<()> {
-    let cluster = api::cluster(s).await?;
-    let mut networks: Vec<_> = stack
-        .networks
-        .iter()
-        .filter(|network| !network.external)
-        .collect();
-    // Chosen subnets first, or the daemon might pick one of them for another network.
-    networks.sort_by_key(|network| {
-        network
-            .request
-            .ipam
-            .as_ref()
-            .is_none_or(|ipam| ipam.config.is_empty())
-    });
-    for network in networks {
-        let name = &network.request.name;
-        if cluster.network(name).is_none() {
-            let created = s.client.post_json("/networks/create", &network.request).await;
-            created.with_context(|| format!("{}: could not create the network {name}", network.path))?;
-            say(m, changes::created("network", name));
-        }
-    }
-    for content in stack.contents.iter().filter(|content| !content.external) {
-        let (kind, name) = (content.kind, content.name());
-        let stored = cluster.content(kind, name);
-        // A secret's data is never shown, so it is sent each time. The daemon makes a new version only if it differs.
-        let path = match stored {
-            Some(stored) if stored.spec == content.spec => continue,
-            Some(stored) => format!(
-                "/{kind}s/{}/update?version={}",
-                stored.id, stored.meta.version.index
-            ),
-            None => format!("/{kind}s/create"),
-        };
-        let sent = s.client.post_json(&path, &content.spec).await;
-        sent.with_context(|| format!("{}: could not store the {kind} {name}", content.path))?;
-        if stored.is_none() {
-            say(m, changes::created(kind, name));
-        }
-    }
-    Ok(())
-}
-
-/// Adds the names of changed services to `written`, before the request, whose response may be lost.
-async fn write_services(
-    s: &Session,
-    m: &ArgMatches,
-    stack: &Stack,
-    written: &mut BTreeSet<String>,
-) -> Result<Vec<Watched>> {
-    let (cluster, tasks) = read(s, stack).await?;
-    let plan = plan(stack, &cluster, &tasks, on(m, "prune"));
-    let mut pruned = plan.pruned.clone();
-    for step in &plan.steps {
-        // A job that was waiting for its dependencies may have started during the writes.
-        if step.spec.mode.is_job() && matches!(step.action, Action::RunAgain | Action::Retry) {
-            watch::until_jobs_end(s, m, &stack.name, &[step.spec.name.clone()].into()).await?;
-        }
-        let is_in_the_way = |old: &mut &Service| {
-            (step.action != Action::Keep || step.deployed.is_some_and(|own| own.stopped))
-                && removal::must_precede(old, &step.spec)
-        };
-        let replaced: Vec<&Service> = pruned.extract_if(.., is_in_the_way).collect();
-        pruning::make_room(s, m, &stack.name, &replaced, &cluster.nodes).await?;
-        if step.action != Action::Keep && written.insert(step.spec.name.clone()) {
-            say(m, changes::headline(step));
-        }
-        // Any other action starts the service with its new spec.
-        if let (Action::Keep | Action::Retry, Some(stopped)) =
-            (step.action, step.deployed.filter(|old| old.stopped))
-        {
-            stopping::send(s, stopped, ServiceCommand::Start).await?;
-            say(m, changes::started(&step.spec.name));
-        }
-        let login = match on(m, "with-registry-auth") {
-            true => auth(step.service.image()),
-            false => HeaderMap::new(),
-        };
-        if let Err(error) = write_service(s, step, login).await {
-            pruning::undo(s, &replaced, &error).await;
-            return Err(error.context(format!(
-                "services.{}: could not write the service",
-                step.service.key
-            )));
-        }
-    }
-    pruning::remove(s, m, &pruned).await?;
-    let watch = |step: &Step<'_>| Watched::of_deploy(&step.spec, written.contains(&step.spec.name));
-    Ok(plan.steps.iter().map(watch).collect())
-}
-
-/// A retry keeps the previous spec where it can, so that a rollback still leads to the version that worked.
-async fn write_service(s: &Session, step: &Step<'_>, login: HeaderMap) -> Result<()> {
-    let is_paused = |service: &Service| {
-        service
-            .update_status
-            .as_ref()
-            .is_some_and(|status| status.state == "paused")
-    };
-    let first = step
-        .deployed
-        .and_then(|old| undo::before_takeover(&old.spec, &step.spec));
-    match (step.action, step.deployed) {
-        (Action::Keep, _) if login.is_empty() => Ok(()),
-        (Action::Keep, _) if needs_admin(s, step).await?.is_some() => {
-            eprintln!(
-                "note: services.{}: keeps its registry login, because only an admin may change it",
-                step.service.key
-            );
-            Ok(())
-        }
-        (Action::Keep, Some(service)) => api::renew_login(s, service, login).await,
-        (Action::Retry, Some(job)) if job.spec.mode.is_job() => {
-            if !login.is_empty() {
-                api::renew_login(s, job, login).await?;
-            }
-            let path = format!("/shoal/services/{}/run?replace=1", job.id);
-            Ok(s.client.post(&path).await?)
-        }
-        (Action::Retry, Some(service)) if is_paused(service) && service.previous_spec.is_some() => {
-            match api::roll_back(s, service, &[]).await {
-                // The previous spec has other data, and must not run even for a moment.
-                Err(error) if error.to_string().contains(VOLUME_LEAVE) => {}
-                result => result?,
-            }
-            let service = s.client.get(&format!("/services/{}", service.id)).await?;
-            api::write(s, Some(&service), &step.spec, login).await
-        }
-        (Action::Restart, Some(service)) if first.is_some() => {
-            api::write(s, Some(service), &first.unwrap_or_default(), HeaderMap::new()).await?;
-            let service = s.client.get(&format!("/services/{}", service.id)).await?;
-            api::write(s, Some(&service), &step.spec, login).await
-        }
-        _ => api::write(s, step.deployed, &step.spec, login).await,
-    }
 }

@@ -1,25 +1,27 @@
 //! `stack diff`.
 
-use super::changes::{created, headline, removed, started};
+use super::console::painted;
+use super::notes::Notes;
 use super::project::Project;
 use super::{deploy, files, images, volumes};
 use crate::leaf::Session;
 use crate::parse::on;
-use crate::terminal::colour::{Colour, paint};
 use anyhow::Result;
 use clap::ArgMatches;
-use shoal_api_types::swarm::{Secret, SecretComparison};
+use shoal_api_types::swarm::{Secret, SecretComparison, Tone};
 use shoal_node_core_compose::{Action, Content, ContentKind};
+use shoal_node_stacks::changes::{created, headline, removed, started};
 
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let project = Project::load(m)?;
-    let (mut stack, mut cluster, outbox) = deploy::load(s, m, &project).await?;
+    let notes = Notes::new(m, Vec::new());
+    let (mut stack, mut cluster, outbox) = deploy::load(s, m, &project, &notes).await?;
     images::resolve(s, m, &project, &mut stack, true).await?;
     let missing = stack
         .networks
         .iter()
         .filter(|network| !network.external && cluster.network(&network.request.name).is_none());
-    let mut lines: Vec<String> = missing
+    let mut lines: Vec<_> = missing
         .map(|network| created("network", &network.request.name))
         .collect();
     for content in stack.contents.iter().filter(|content| !content.external) {
@@ -27,11 +29,11 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         match cluster.content(kind, name) {
             None => lines.push(created(kind, name)),
             Some(stored) if has_new_data(s, content, stored).await? => {
-                lines.push(paint(Colour::Yellow, &format!("~ {kind} {name}: new content")));
+                lines.push(Tone::Changed.line(format!("~ {kind} {name}: new content")));
                 cluster.assume_new_version(&stored.id.clone());
             }
             Some(stored) if stored.spec.annotations != content.spec.annotations => {
-                lines.push(paint(Colour::Yellow, &format!("~ {kind} {name}: new labels")))
+                lines.push(Tone::Changed.line(format!("~ {kind} {name}: new labels")))
             }
             Some(_) => {}
         }
@@ -44,7 +46,11 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     );
     for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
         lines.push(headline(step));
-        lines.extend(step.changes.iter().map(|change| format!("    {change}")));
+        lines.extend(
+            step.changes
+                .iter()
+                .map(|change| Tone::Plain.line(format!("    {change}"))),
+        );
     }
     let stopped = plan
         .steps
@@ -55,9 +61,9 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     files::note_size(&outbox);
     match lines.is_empty() {
         true => println!("No changes to stack {}", stack.name),
-        false => println!("{}", lines.join("\n")),
+        false => println!("{}", lines.iter().map(painted).collect::<Vec<_>>().join("\n")),
     }
-    deploy::report(m, &plan.findings)?;
+    notes.report(&plan.findings)?;
     Ok(if on(m, "exit-code") && !lines.is_empty() {
         2
     } else {

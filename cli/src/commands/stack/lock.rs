@@ -8,6 +8,8 @@ use clap::ArgMatches;
 use shoal_api_client::{Client, Error};
 use shoal_api_types::go::percent_encode;
 use shoal_api_types::swarm::{LockAction, STACK_LOCK_LEASE, StackLockRequest};
+use std::io::Write;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +28,8 @@ pub struct Lock {
     lost: CancellationToken,
     interrupted: CancellationToken,
     ended: CancellationToken,
+    /// What an interruption leaves behind.
+    consequence: Arc<Mutex<String>>,
 }
 
 impl Lock {
@@ -59,6 +63,7 @@ impl Lock {
             lost: CancellationToken::new(),
             interrupted: CancellationToken::new(),
             ended: CancellationToken::new(),
+            consequence: Arc::default(),
         };
         let (began, mut action) = (Instant::now(), LockAction::Take);
         loop {
@@ -109,6 +114,13 @@ impl Lock {
         result
     }
 
+    /// Sets what Ctrl-C prints from now on.
+    pub fn on_interruption(&self, consequence: &str) {
+        if let Ok(mut text) = self.consequence.lock() {
+            consequence.clone_into(&mut text);
+        }
+    }
+
     /// Precedes writes, because this process may have been suspended since the last renewal.
     pub async fn confirm(&self) -> Result<()> {
         api::retry(async || match self.send(LockAction::Renew).await {
@@ -141,6 +153,13 @@ impl Lock {
         };
         // No write may follow the release.
         self.interrupted.cancel();
+        if let Ok(text) = self.consequence.lock()
+            && !text.is_empty()
+            && !self.ended.is_cancelled()
+        {
+            // Its reader may have gone.
+            let _ = writeln!(std::io::stderr(), "interrupted: {text}");
+        }
         self.release().await;
         std::process::exit(status.into());
     }

@@ -154,13 +154,6 @@ fn oldest_first(streams: Vec<Numbered>) -> Numbered {
     next.boxed_local()
 }
 
-pub async fn last_lines(s: &Session, task: &Task) -> Result<Vec<String>> {
-    lines(s, &format!("/tasks/{}/logs?tail=20", task.id), &task.spec)
-        .await?
-        .try_collect()
-        .await
-}
-
 /// Both output streams.
 async fn lines(s: &Session, path: &str, spec: &TaskSpec) -> Result<LocalBoxStream<'static, Result<String>>> {
     let tty = spec

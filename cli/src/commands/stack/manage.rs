@@ -1,7 +1,8 @@
 //! `stack ls`, `ps`, `services` and `rm`, which find a stack by its label, whichever tool deployed it.
 
+use super::console::painted;
 use super::lock::Lock;
-use super::{api, changes, deletion, project};
+use super::{api, deletion, project, revisions};
 use crate::commands::service::{ls, tasks};
 use crate::exit::error_message;
 use crate::format::{Column, lists};
@@ -12,13 +13,11 @@ use crate::stand_in::is_docker;
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
-use shoal_api_types::swarm::{Service, Task};
+use shoal_api_types::swarm::Service;
 use shoal_node_core_compose::STACK_LABEL;
+use shoal_node_stacks::api::await_stopped;
+use shoal_node_stacks::changes;
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
-
-/// How long `rm` waits for a task beyond its grace period.
-const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     let services: Vec<Service> = s.client.get("/services?status=true").await?;
@@ -73,7 +72,12 @@ pub async fn ps(s: &Session, m: &ArgMatches) -> Result<u8> {
 
 pub async fn services(s: &Session, m: &ArgMatches) -> Result<u8> {
     let stack = project::stack_name(m)?;
-    if is_docker() && !stack.is_empty() && api::objects::<Json>(s, "/services", &stack).await?.is_empty() {
+    if is_docker()
+        && !stack.is_empty()
+        && api::objects::<Json>(&s.client, "/services", &stack)
+            .await?
+            .is_empty()
+    {
         eprintln!("Nothing found in stack: {stack}");
         return Ok(0);
     }
@@ -96,10 +100,11 @@ async fn remove_stack(s: &Session, m: &ArgMatches, stack: &str) -> Result<u8> {
         true => deletion::choose(s, m, stack).await?,
         false => Vec::new(),
     };
+    revisions::remove(s, stack).await?;
     let (mut status, mut found) = (0, !volumes.is_empty());
     for kind in ["service", "secret", "config", "network"] {
         let objects: Vec<Json> =
-            api::retry(async || api::objects(s, &format!("/{kind}s"), stack).await).await?;
+            api::retry(async || api::objects(&s.client, &format!("/{kind}s"), stack).await).await?;
         found |= !objects.is_empty();
         for object in objects {
             if let Err(error) = api::retry(async || remove(s, kind, &object).await).await {
@@ -119,7 +124,7 @@ async fn remove_stack(s: &Session, m: &ArgMatches, stack: &str) -> Result<u8> {
         return Ok(status);
     }
     if !on(m, "detach") || !volumes.is_empty() {
-        await_stopped(s, stack, |_| true).await?;
+        await_stopped(&s.client, stack, |text| eprintln!("{text}"), |_| true).await?;
     }
     deletion::delete(s, stack, &volumes).await
 }
@@ -133,29 +138,6 @@ async fn remove(s: &Session, kind: &str, object: &Json) -> Result<()> {
         Err(error) if error.status() == Some(404) => {}
         result => result.with_context(|| format!("could not remove the {kind} {name}"))?,
     }
-    println!("{}", changes::removed(kind, name));
+    println!("{}", painted(&changes::removed(kind, name)));
     Ok(())
-}
-
-/// Waits for the tasks of removed services, so that no second database starts on the same volume.
-pub async fn await_stopped(s: &Session, stack: &str, is_removed: impl Fn(&Task) -> bool) -> Result<()> {
-    let began = Instant::now();
-    loop {
-        let mut tasks: Vec<Task> = api::retry(async || api::objects(s, "/tasks", stack).await).await?;
-        tasks.retain(|task| is_removed(task) && matches!(task.status.state.as_str(), "starting" | "running"));
-        if tasks.is_empty() {
-            return Ok(());
-        }
-        let grace = tasks
-            .iter()
-            .filter_map(|task| task.spec.container_spec.as_ref()?.stop_grace_period)
-            .max();
-        let timeout = STOP_TIMEOUT + Duration::from_nanos(grace.unwrap_or(0).unsigned_abs());
-        ensure!(
-            began.elapsed() < timeout,
-            "{} tasks of removed services have not stopped: their nodes may be down",
-            tasks.len()
-        );
-        tokio::time::sleep(api::POLL_INTERVAL).await;
-    }
 }

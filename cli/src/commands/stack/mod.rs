@@ -1,10 +1,10 @@
-//! `shoal stack …`. The decisions are in `node/core/compose`; these modules run Compose, call the API and print.
+//! `shoal stack …`. The decisions are in `node/core/compose`; `node/cluster/stacks` applies them. These modules run Compose, call the API and print.
 
 pub(super) mod api;
 mod args;
-mod changes;
 mod compose_program;
 mod config;
+mod console;
 mod deletion;
 mod deploy;
 mod diff;
@@ -14,14 +14,14 @@ mod local_images;
 mod lock;
 mod logs;
 mod manage;
+mod notes;
 mod project;
-mod pruning;
+mod revisions;
 mod rollback;
 mod run;
 mod selinux;
 mod stopping;
 mod volumes;
-mod watch;
 
 use crate::commands::container::logs as log_options;
 use crate::commands::volume::records::leave_data_arg;
@@ -49,7 +49,11 @@ pub fn leaves() -> Vec<Leaf> {
                     "skip-conflicting-files",
                     "Deploy even if changed project files are skipped because tasks have changed them too",
                 );
-                wait_args(project_args(c).args([large, skip])).arg(switch(
+                let keep = switch(
+                    "keep-failed",
+                    "Leave a failed version deployed, for debugging, and do not return to the last good revision",
+                );
+                wait_args(project_args(c).args([large, skip, keep])).arg(switch(
                     "with-registry-auth",
                     "Store this client's registry logins with the services",
                 ))
@@ -102,10 +106,26 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| Box::pin(logs::run(s, m)),
         },
         Leaf {
+            path: &["stack", "history"],
+            also: &[],
+            about: "List the revisions of a stack, with their authors and outcomes",
+            args: |c| {
+                stack_arg(Listing::unfiltered_args(c)).mut_arg("quiet", |arg| arg.help("Print numbers only"))
+            },
+            run: |s, m| Box::pin(revisions::history(s, m)),
+        },
+        Leaf {
             path: &["stack", "rollback"],
             also: &[],
-            about: "Roll back the services changed by the last deploy",
-            args: |c| wait_args(stack_arg(c)).arg(leave_data_arg()),
+            about: "Return a stack to its last good revision, without restoring data",
+            args: |c| {
+                let to = one(
+                    "to",
+                    "number",
+                    "The revision to return to, from `shoal stack history`",
+                );
+                wait_args(stack_arg(c)).args([to.value_parser(clap::value_parser!(u64)), leave_data_arg()])
+            },
             run: |s, m| Box::pin(rollback::run(s, m)),
         },
         Leaf {

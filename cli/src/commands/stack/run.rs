@@ -103,7 +103,7 @@ async fn plan(s: &Session, m: &ArgMatches, stack: &str, key: &str, command: &[St
         grant.role == Role::Admin || (grant.role == Role::Deployer && grant.exec),
         "that needs the role admin, or deployer with --exec"
     );
-    let cluster = api::cluster(s).await?;
+    let cluster = api::cluster(&s.client).await?;
     // This route is as old as the leader's removal of abandoned runs.
     match s.client.get::<Json>("/shoal/data").await {
         Err(error) if api::is_unavailable(&error) => {

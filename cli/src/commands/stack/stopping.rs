@@ -1,7 +1,8 @@
 //! `stack stop`, `start` and `restart`.
 
+use super::console::Console;
 use super::lock::Lock;
-use super::{api, project, watch};
+use super::{api, project};
 use crate::commands::service::stopping::{send, until_stopped};
 use crate::exit::error_message;
 use crate::leaf::Session;
@@ -29,7 +30,10 @@ pub async fn run(s: &Session, m: &ArgMatches, command: ServiceCommand) -> Result
         }
         let watched = start(s, services, command).await?;
         if !on(m, "detach") {
-            watch::until_ready(s, m, &stack, watched, false).await?;
+            Console::new(s, &stack, false)
+                .applier(m)
+                .until_ready(watched)
+                .await?;
             println!("Stack {stack} is running");
         }
         Ok(0)
@@ -62,7 +66,7 @@ async fn stop(s: &Session, m: &ArgMatches, services: Vec<Service>) -> u8 {
 }
 
 /// Dependencies first, so that the leader holds their dependents back.
-pub async fn start(s: &Session, services: Vec<Service>, command: ServiceCommand) -> Result<Vec<Watched>> {
+async fn start(s: &Session, services: Vec<Service>, command: ServiceCommand) -> Result<Vec<Watched>> {
     let mut watched = Vec::new();
     for service in waves(services).iter().rev().flatten() {
         let name = &service.spec.name;

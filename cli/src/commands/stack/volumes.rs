@@ -7,12 +7,12 @@ use crate::leaf::Session;
 use crate::parse::{list, on, text};
 use anyhow::{Context, Result};
 use clap::ArgMatches;
-use shoal_api_client::{Error, query};
-use shoal_api_types::swarm::{CopyState, PlannedVolume, VolumePlan, VolumePlanRequest};
+use shoal_api_types::swarm::{CopyState, PlannedVolume, VolumePlanRequest};
 use shoal_node_core_compose::{Cluster, Plan, Stack, Target, project_files, volumes};
+use shoal_node_stacks::api::plan_volumes;
 
 pub async fn target(s: &Session, m: &ArgMatches, stack: &str) -> Result<Target> {
-    let lacks_records = match send(s, stack, &VolumePlanRequest::default()).await {
+    let lacks_records = match plan_volumes(&s.client, stack, &VolumePlanRequest::default()).await {
         Err(error) if api::is_unavailable(&error) => true,
         sent => sent.map(|_| false)?,
     };
@@ -42,18 +42,13 @@ pub async fn ask(
     request.reserve = reserve && plan.findings.refusals.is_empty();
     // Only by then have the files been sent.
     request.check_files = reserve && !on(m, "skip-conflicting-files");
-    let planned = send(s, &stack.name, &request).await;
+    let planned = plan_volumes(&s.client, &stack.name, &request).await;
     let planned =
         planned.context("could not check the stack against the cluster, and nothing was changed")?;
     let findings = volumes::findings(plan, &planned);
     plan.findings.refusals.extend(findings.refusals);
     plan.findings.notes.extend(findings.notes);
     Ok(planned.volumes)
-}
-
-pub async fn send(s: &Session, stack: &str, request: &VolumePlanRequest) -> Result<VolumePlan, Error> {
-    let path = query("/shoal/volume-records/plan", &[("stack", stack)]);
-    s.client.submit(&path, request).await
 }
 
 pub fn print(stack: &Stack, planned: &[PlannedVolume]) {

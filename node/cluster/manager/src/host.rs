@@ -3,6 +3,7 @@
 use crate::ledger::Ledger;
 use async_trait::async_trait;
 use shoal_api_backend::{BoxStream, Bytes, Duplex, Error, LogStream, Logs};
+use shoal_api_types::access::Identity;
 use shoal_api_wire::pipe::Pipe;
 use std::collections::BTreeMap;
 
@@ -22,6 +23,8 @@ pub trait Http: Send + Sync + 'static {
     fn serve(&self, connection: Box<dyn Duplex>, node_id: String);
     /// Serves calls to this node's engine.
     fn serve_engine(&self, connection: Pipe, caller: Caller);
+    /// Serves the leader's own calls for a stack's revision, with its author's role. No authorization plugin receives them.
+    fn serve_as(&self, connection: Box<dyn Duplex>, author: Identity);
     /// Sends a request to the engine at the other end. A broken connection is `Unavailable`.
     async fn post(
         &self,

@@ -37,6 +37,8 @@ mod peers;
 mod secret_provider;
 pub mod serve;
 mod session;
+mod stack_output;
+mod stacks;
 mod start;
 mod volumes;
 

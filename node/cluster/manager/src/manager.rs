@@ -41,6 +41,10 @@ pub struct Manager {
     pub(crate) images: Arc<Resolver>,
     pub(crate) moves: crate::move_progress::Progress,
     pub(crate) stack_locks: parking_lot::Mutex<shoal_node_core_cluster::stack_locks::StackLocks>,
+    pub(crate) stack_outputs: crate::stack_output::StackOutputs,
+    /// Held while a revision gets its number.
+    pub(crate) stack_submissions: tokio::sync::Mutex<()>,
+    pub(crate) stack_submitted: tokio::sync::Notify,
     pub(crate) tickets: Tickets,
     pub(crate) tally: Arc<Tally>,
     pub(crate) plugins: Plugins,

@@ -187,6 +187,17 @@ pub static RULES: &[Rule] = &[
         .doc("", "[restarts the service](../operate/daily-tasks.md#stop-start-and-restart)"),
     post("/shoal/stack-locks/{stack}", "stack", "lock", Operator).check(InStack).unaudited().served(Leader)
         .doc("", "[locks a stack](../deploy/stacks.md#concurrent-deploys) for 10 s. Takes `Action` (`take`, `wait`, `renew`, `release`), `Token` and `Holder`; 409 if another token has the lock"),
+    get("/shoal/stacks/{stack}/revisions", "stack", "history", Viewer).check(InStack).reply(Document).served(Leader).shows(&shapes::STACK_HISTORY)
+        .doc("", "returns the stack's [`Revisions`](../deploy/revisions.md#the-history); 501 while a manager runs 0.4.0 or earlier"),
+    delete("/shoal/stacks/{stack}/revisions", "stack", "remove-history", Deployer).check(InStack).served(Leader)
+        .doc("", "deletes them, and ends a deploy that is being applied"),
+    post("/shoal/stacks/{stack}/deploy", "stack", "deploy", Deployer).check(InStack).served(Leader)
+        .doc("", "stores a revision, which the leader applies with the user's role. The body is internal to `shoal stack deploy`"),
+    post("/shoal/stacks/{stack}/rollback", "stack", "rollback", Operator).check(InStack).served(Leader)
+        .doc("", "[rolls the stack back](../deploy/revisions.md#rolling-back). Takes a random `Token`, `To`, `LeaveData` and `TimeoutMs`"),
+    // The token selects the user's own command, whose output was read with that user's role.
+    get("/shoal/stacks/{stack}/progress", "stack", "progress", Operator).check(InStack).served(Leader)
+        .doc("token cursor", "returns the output of the deploy or rollback with this token, and at its end the `Result`"),
     post("/services/create", "service", "create", Deployer).check(Create).served(Leader),
     delete("/services/{id}", "service", "remove", Deployer).check(Owned).served(Leader),
     // A move chooses the host of a service that may have access to it, and deletes volumes.

@@ -146,7 +146,8 @@ pub fn of(view: &State, event: &Event) -> Concern {
             | Object::Webhook(_)
             | Object::BackupTarget(_)
             | Object::BackupSource(_)
-            | Object::Proxy(_),
+            | Object::Proxy(_)
+            | Object::Revision(_),
         ) => Subject::Orders,
         _ if crate::moves::is_progress(event) => Subject::Orders,
         (_, Object::Certificate(record)) => {

@@ -138,7 +138,8 @@ impl Memory {
             | Object::BackupSource(_)
             | Object::Ingress(_)
             | Object::Certificate(_)
-            | Object::Proxy(_) => {}
+            | Object::Proxy(_)
+            | Object::Revision(_) => {}
             Object::Volume(record) => {
                 self.room_changed = true;
                 // A task on that node may have to leave, or be the copy's user.

@@ -1,17 +1,19 @@
 //! Compose projects as stacks: the decisions of `shoal stack`.
 //!
 //! [`Document`] is the output of `docker compose config`. [`translate()`] turns it into a [`Stack`], [`plan()`] compares that with
-//! a [`Cluster`], [`fit`] predicts the scheduler, [`progress`] judges the rollout and [`undo`] selects what a rollback writes.
+//! a [`Cluster`], [`fit`] predicts the scheduler, [`progress`] judges the rollout. [`history`] chooses the revision to return to,
+//! [`restore`] the services that return, and [`undo`] keeps what protects their data.
 //! [`volumes`] asks the leader where the data is. [`selection`] limits a deploy to named services, [`one_off`] derives the
 //! service of `stack run`, and [`removal`] decides what is removed, and when.
 //!
-//! This crate never interpolates or merges files, and reads no file, clock or socket. The CLI calls it.
+//! This crate never interpolates or merges files, and reads no file, clock or socket. The CLI and the leader call it.
 
 mod cluster;
 mod conflicts;
 pub mod diff;
 mod document;
 pub mod fit;
+pub mod history;
 pub mod images;
 pub mod jobs;
 mod loopback;
@@ -25,6 +27,7 @@ pub mod project_files;
 mod reader;
 pub mod removal;
 mod replicas;
+pub mod restore;
 pub mod revision;
 pub mod selection;
 mod stack;
@@ -32,14 +35,17 @@ mod subnets;
 mod translate;
 pub mod undo;
 pub mod unset;
+mod version;
 pub mod volumes;
 
 pub use cluster::Cluster;
 pub use document::{DOCUMENT_BYTES_MAX, Document};
-pub use names::service_name;
+pub use names::{listed, service_name};
 pub use placement::remembered_node;
 pub use plan::{Action, Plan, Step, plan};
 pub use reader::{Finding, Findings, UNKNOWN_KEY};
 pub use shoal_node_core_cluster::status;
 pub use stack::{Build, Content, ContentKind, Network, STACK_LABEL, Service, Stack, Target, waves};
 pub use translate::{FILE_BYTES_MAX, File, NOT_A_FILE, Sources, translate};
+pub use version::Live;
+pub use volumes::confirmed;

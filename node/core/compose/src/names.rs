@@ -33,7 +33,7 @@ pub(crate) fn hash(text: &str) -> String {
 }
 
 /// `a, b and 3 more`.
-pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+pub fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     const LISTED_MAX: usize = 10;
     let names: Vec<&str> = names.into_iter().collect();
     match names.len().saturating_sub(LISTED_MAX) {

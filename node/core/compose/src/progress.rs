@@ -30,6 +30,8 @@ const CONFIRMATION: Duration = Duration::from_millis(500);
 /// An update that has had no task under way for this long may wait for something that only the managers know.
 const IDLE_TIME: Duration = Duration::from_secs(2);
 const SUPERSEDED: &str = "another command replaced this deploy's version";
+const STOPPED: &str = "was stopped";
+const REMOVED: &str = "was removed";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
@@ -89,6 +91,11 @@ pub struct Watched {
     is_stalled: bool,
 }
 
+/// The label by which a spec names the deploy that wrote it.
+pub fn deploy_label(spec: &ServiceSpec) -> Option<String> {
+    spec.labels.get(revision::LABEL).cloned()
+}
+
 /// Updates the state of each service. A failure is final.
 pub fn observe(watched: &mut [Watched], seen: &Observation) {
     let failed: Vec<String> = watched
@@ -108,10 +115,10 @@ pub fn observe(watched: &mut [Watched], seen: &Observation) {
             .iter()
             .find(|service| service.spec.name.eq_ignore_ascii_case(&one.name))
         {
-            Some(service) if service.stopped => (State::Failed, "was stopped".into()),
+            Some(service) if service.stopped => (State::Failed, STOPPED.into()),
             Some(service) if one.is_superseded(service) => (State::Failed, SUPERSEDED.into()),
             Some(service) => held(service, seen, &failed).unwrap_or_else(|| one.judge(service, seen, excuse)),
-            None => (State::Failed, "was removed".into()),
+            None => (State::Failed, REMOVED.into()),
         };
         let lasted = lasted(&mut one.failing_since, state.is_failure(), seen.elapsed);
         match state.is_failure() && lasted < CONFIRMATION {
@@ -141,12 +148,21 @@ impl Watched {
         }
     }
 
-    /// Fails if the service gets a spec of another deploy.
-    pub fn of_deploy(spec: &ServiceSpec, written: bool) -> Watched {
+    /// Fails if the service gets a spec whose [label](deploy_label) is another deploy's.
+    pub fn of_deploy(name: &str, label: Option<String>, written: bool) -> Watched {
         Watched {
-            revision: spec.labels.get(revision::LABEL).cloned(),
-            ..Watched::new(&spec.name, written)
+            revision: label,
+            ..Watched::new(name, written)
         }
+    }
+
+    /// Whether another command has removed, stopped or replaced it. A return must not undo that.
+    pub fn is_overruled(&self) -> bool {
+        self.state == State::Failed && [SUPERSEDED, STOPPED, REMOVED].contains(&self.text.as_str())
+    }
+
+    pub fn is_written(&self) -> bool {
+        self.written
     }
 
     /// For a service that became ready after all: a task that was cut short may have left its data incomplete.

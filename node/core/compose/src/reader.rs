@@ -16,6 +16,11 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// Identifies it across deploys.
+    pub fn digest(&self) -> String {
+        crate::names::hash(&self.to_string())
+    }
+
     pub(crate) fn new(key: impl Display, message: impl Display) -> Finding {
         Finding {
             key: key.to_string(),

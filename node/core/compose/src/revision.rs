@@ -1,4 +1,5 @@
-//! Which services the last deploy changed. A deploy leaves the others alone, so their previous specs are older and must not return.
+//! Which services the last deploy changed, for a stack whose [history](crate::history) lacks that deploy, and for earlier clients.
+//! A deploy leaves the others alone, so their previous specs are older and must not return.
 //!
 //! Each spec that a deploy writes has the label `NUMBER/COUNT`: the deploy's number, and how many services it set out to write.
 

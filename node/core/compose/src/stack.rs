@@ -1,14 +1,19 @@
 //! A translated project. Its objects refer to each other by name; [`crate::plan()`] adds the ids.
+//!
+//! The client sends it to the leader, which stores it during the deploy. A new field therefore needs a default.
 
+use serde::{Deserialize, Serialize};
 use shoal_api_types::network::NetworkCreateRequest;
 use shoal_api_types::swarm::{SecretSpec, ServiceSpec};
+use shoal_node_core_cluster::data::groups::network_owner;
 use shoal_node_core_schedule::depends::{self, Cycle};
 
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The image as the file names it.
 pub(crate) const IMAGE_LABEL: &str = "com.docker.stack.image";
 
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Stack {
     pub name: String,
     /// Each after those that it depends on.
@@ -21,7 +26,8 @@ pub struct Stack {
 }
 
 /// What the command and its connection add to the file. The caller sets it.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Target {
     /// The host name given with `--data-node`.
     pub data_node: Option<String>,
@@ -52,11 +58,12 @@ impl Stack {
     }
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct Service {
     /// The name in the file.
     pub key: String,
     pub spec: ServiceSpec,
+    #[serde(skip)]
     pub build: Option<Build>,
     /// The image's name is resolved again at each deploy.
     pub always_pull: bool,
@@ -65,6 +72,8 @@ pub struct Service {
     /// The file sets `order` in `update_config`.
     pub has_update_order: bool,
     pub has_rollback_order: bool,
+    /// The file sets a `failure_action` that is not `rollback`.
+    pub keeps_failure: bool,
 }
 
 impl Service {
@@ -90,7 +99,7 @@ pub struct Build {
     pub needs_compose: bool,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct Network {
     /// Its place in the file.
     pub path: String,
@@ -99,7 +108,7 @@ pub struct Network {
 }
 
 /// A secret or a config.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub struct Content {
     pub path: String,
     pub kind: ContentKind,
@@ -115,7 +124,7 @@ impl Content {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContentKind {
     Secret,
     Config,
@@ -138,6 +147,13 @@ pub(crate) fn dependencies(spec: &ServiceSpec) -> Vec<String> {
         .flatten()
         .map(|dependency| format!("{stack}_{}", dependency.name))
         .collect()
+}
+
+/// Its dependencies, and the service whose network namespace it joins.
+pub(crate) fn needs(spec: &ServiceSpec) -> Vec<String> {
+    let mut needed = dependencies(spec);
+    needed.extend(network_owner(spec).map(str::to_owned));
+    needed
 }
 
 /// Groups a stack's services so that each comes before all that it depends on: the order of a stop.

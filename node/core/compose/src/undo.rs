@@ -1,7 +1,7 @@
 //! The specs that a rollback returns to. It never takes away what protects a service's data.
 
 use crate::placement::{constraints_mut, earlier_tie, is_compose, needs_tie, share_among_replicas};
-use crate::stack::dependencies;
+use crate::stack::needs;
 use crate::{Finding, Findings, names, revision};
 use shoal_api_types::labels::{ServiceOptions, Shared};
 use shoal_api_types::swarm::{Service, ServiceSpec};
@@ -15,24 +15,19 @@ pub struct Undo<'a> {
     pub spec: ServiceSpec,
 }
 
-impl Undo<'_> {
-    /// Whether the daemon's own rollback gives this spec.
-    pub fn is_previous(&self) -> bool {
-        self.service.previous_spec.as_ref() == Some(&self.spec)
-    }
-}
-
-/// `services` are all of one stack. The writes come with dependencies first.
-pub fn plan<'a>(services: &[&'a Service]) -> (Vec<Undo<'a>>, Findings) {
-    let (chosen, notes) = revision::rollback(services);
+/// `services` are all of one stack, `earlier` has the specs that some of them return to, and `created` the names of new ones.
+pub fn plan<'a>(
+    services: &[&'a Service],
+    earlier: &[(&'a Service, ServiceSpec)],
+    created: &[&str],
+) -> (Vec<Undo<'a>>, Findings) {
     let mut findings = Findings::default();
-    findings.notes.extend(notes);
     let with = |keep_groups| -> Vec<Undo<'a>> {
-        let undo = |service: &&'a Service| {
-            let spec = target(&service.spec, service.previous_spec.as_ref()?, keep_groups);
-            Some(Undo { service, spec })
+        let undo = |(service, spec): &(&'a Service, ServiceSpec)| Undo {
+            service,
+            spec: target(&service.spec, spec, keep_groups),
         };
-        chosen.iter().filter_map(undo).collect()
+        earlier.iter().map(undo).collect()
     };
     let known = strangers(&resulting(services, &[]));
     let mut undos = with(false);
@@ -54,9 +49,10 @@ pub fn plan<'a>(services: &[&'a Service]) -> (Vec<Undo<'a>>, Findings) {
             findings.notes.insert(Finding::new(name, message));
             return false;
         }
-        let mut needed = dependencies(&undo.spec);
-        needed.extend(groups::network_owner(&undo.spec).map(str::to_owned));
-        for missing in needed.iter().filter(|name| services.iter().all(|other| other.spec.name != **name)) {
+        let is_missing = |name: &&String| {
+            !created.contains(&name.as_str()) && services.iter().all(|other| other.spec.name != **name)
+        };
+        for missing in needs(&undo.spec).iter().filter(is_missing) {
             let message = format!("its previous version needs {missing}, which was removed: deploy the earlier file with --prune");
             findings.refusals.insert(Finding::new(name, message));
         }

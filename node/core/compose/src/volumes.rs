@@ -2,7 +2,7 @@
 
 use crate::placement::{constraints, constraints_mut, remembered_node, shares_data};
 use crate::{Cluster, Finding, Findings, Plan, Stack, Step, loopback, selection};
-use shoal_api_types::labels::ServiceOptions;
+use shoal_api_types::labels::{ServiceOptions, VOLUME_LEAVE};
 use shoal_api_types::swarm::{PlannedVolume, ServiceSpec, VolumeFinding, VolumePlan, VolumePlanRequest};
 use std::collections::BTreeMap;
 
@@ -104,4 +104,12 @@ pub fn line(volume: &PlannedVolume, seeded: bool) -> String {
         (true, node) => format!("{new} ({node})"),
     };
     format!("{kind} {}: {state}", volume.name)
+}
+
+/// The spec with only these confirmations of `--leave-data`. An earlier one was about the data as it was then.
+pub fn confirmed(spec: &ServiceSpec, leave_data: &[String]) -> ServiceSpec {
+    let mut spec = spec.clone();
+    spec.labels.remove(VOLUME_LEAVE);
+    shoal_node_core_host::data::confirm(&mut spec.labels, leave_data);
+    spec
 }

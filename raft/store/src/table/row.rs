@@ -3,8 +3,8 @@
 use shoal_raft_objects::{
     BackupSource, BackupSourceId, BackupTarget, BackupTargetId, Certificate, CertificateId, Cluster,
     ClusterId, Config, ConfigId, Ingress, IngressId, Kind, Meta, Network, NetworkId, Node, NodeId, Object,
-    Proxy, Secret, SecretId, Service, ServiceId, Standby, StandbyId, Task, TaskId, Volume, VolumeId, Webhook,
-    WebhookId,
+    Proxy, Revision, RevisionId, Secret, SecretId, Service, ServiceId, Standby, StandbyId, Task, TaskId,
+    Volume, VolumeId, Webhook, WebhookId,
 };
 use std::sync::Arc;
 
@@ -85,5 +85,6 @@ row!(BackupSource, BackupSourceId, unique: true, name: name, spec: name);
 row!(Ingress, IngressId, unique: true, name: name, spec: settings);
 row!(Certificate, CertificateId, unique: true, name: name, spec: name);
 row!(Proxy, NodeId, unique: false, name: name, spec: name);
+row!(Revision, RevisionId, unique: false, name: stack, spec: number);
 // A task's own name is derived from its service, slot and id; the annotations are empty unless a user set them.
 row!(Task, TaskId, unique: false, name: annotations.name, spec: spec, state: status.state);

@@ -400,3 +400,42 @@ fn a_plugin_decides_on_backups_without_their_keys() {
         }
     }
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_plugin_judges_each_write_of_a_stack_before_the_first() {
+    let mut world = World::new();
+    let plugin = Plugin::start("stack", |_, asked| {
+        let body = String::from_utf8_lossy(&decode(&asked["RequestBody"])).into_owned();
+        match asked["RequestUri"] == "/services/create" && body.contains("forbidden") {
+            true => json!({"Allow": false, "Msg": "not this one"}),
+            false => yes(),
+        }
+    });
+    let host = host(&mut world, &[&plugin]);
+    host.docker_ok(&["swarm", "init", "--advertise-addr", &host.address.to_string()]);
+    let deploy = |command: &str| {
+        let service = |command| json!({"image": IMAGE, "command": [command], "scale": 0, "networks": {"default": null}});
+        let services = json!({"a": service("true"), "b": service(command)});
+        let file = json!({"name": "s", "services": services, "networks": {"default": {"name": "s_default"}}});
+        let path = host.dir().join("stack.json");
+        std::fs::write(&path, file.to_string()).unwrap();
+        let mut deploy = host.shoal_command(&["stack", "deploy", "--detach", "-c", "-", "s"]);
+        let output = shoal_tests_harness::run(deploy.stdin(std::fs::File::open(path).unwrap()));
+        let count = |kind| {
+            host.docker_ok(&[kind, "ls", "-q", "--filter", "name=s_"])
+                .lines()
+                .count()
+        };
+        let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+        (errors, [count("network"), count("service")])
+    };
+    let (errors, created) = deploy("forbidden");
+    assert!(
+        errors.contains("services.b: authorization denied") && errors.contains("not this one"),
+        "{errors}"
+    );
+    assert_eq!(created, [0, 0]);
+    let (errors, created) = deploy("true");
+    assert_eq!(created, [1, 2], "{errors}");
+}

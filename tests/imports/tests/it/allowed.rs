@@ -23,6 +23,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-plugin",
             "node-core-schedule",
             "node-core-compose",
+            "node-stacks",
         ],
     ),
     (
@@ -224,6 +225,9 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-manager",
         &[
+            "api-client",
+            "node-core-compose",
+            "node-stacks",
             "node-core-ingress",
             "node-core-backup",
             "node-core-session",
@@ -458,6 +462,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-manager",
         ],
     ),
+    ("node-stacks", &["api-client", "api-types", "node-core-compose"]),
     ("node-ingress-protocol", &[]),
     ("node-ingress-proxy", &["node-ingress-protocol"]),
     (

@@ -4,6 +4,7 @@
 //! encoded again.
 
 mod judge;
+mod planned;
 mod queries;
 mod responses;
 mod specs;

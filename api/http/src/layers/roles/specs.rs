@@ -1,6 +1,7 @@
 //! Requests whose body is judged. The body is decoded as its handler would decode it, and replaced with the judged value.
 
 use super::judge::{Judge, Stop, set_target, typed};
+use super::planned;
 use crate::layers::lookup;
 use crate::layers::marks::Changed;
 use crate::layers::next::Request;
@@ -14,6 +15,7 @@ use serde_json::Value;
 use shoal_api_backend::{ApiVersion, Class, Error};
 use shoal_api_types::access::Role;
 use shoal_api_types::go::percent_encode;
+use shoal_api_types::network::Network;
 use shoal_api_types::swarm::{Config, Secret, Service, ServiceSpec, VolumeRecord};
 use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_access::deploy::{Deployer, check_verify};
@@ -192,14 +194,23 @@ impl Judge<'_> {
     ) -> Result<Surroundings, Error> {
         let task = &spec.task_template;
         let certificate = new_certificate(spec, stored);
-        let secrets = task.secret_ids().chain(certificate.as_deref()).collect();
-        let configs = task.config_ids().collect();
-        let mut around = Surroundings {
-            networks: lookup::fetch(self.next, "/swarm/networks").await?,
-            secrets: self.find_all(Subject::Secret, secrets).await?,
-            configs: self.find_all(Subject::Config, configs).await?,
-            ..Surroundings::default()
-        };
+        let mut secrets: BTreeSet<&str> = task.secret_ids().chain(certificate.as_deref()).collect();
+        let mut configs: BTreeSet<&str> = task.config_ids().collect();
+        let mut around = planned::objects(self.next.origin.planned.as_deref().unwrap_or_default());
+        secrets.retain(|id| around.secrets.iter().all(|planned| planned.id != *id));
+        configs.retain(|id| around.configs.iter().all(|planned| planned.id != *id));
+        let networks: Vec<_> = lookup::fetch(self.next, "/swarm/networks").await?;
+        // A planned network must not hide one that exists.
+        around
+            .networks
+            .retain(|planned| networks.iter().all(|own: &Network| own.name != planned.name));
+        around.networks.extend(networks);
+        around
+            .secrets
+            .extend(self.find_all(Subject::Secret, secrets).await?);
+        around
+            .configs
+            .extend(self.find_all(Subject::Config, configs).await?);
         if has_data(spec) {
             self.add_volumes(&mut around).await?;
         }

@@ -44,7 +44,7 @@ pub async fn install(s: &Session, m: &ArgMatches) -> Result<u8> {
             spec.mode.global.get_or_insert_default();
             spec.task_template.runtime = "plugin".into();
             spec.task_template.plugin_spec = Some(plugin.clone().into());
-            api::write(s, None, &spec, login).await?;
+            write(s, None, &spec, login).await?;
         }
     }
     if !on(m, "detach") {
@@ -136,7 +136,7 @@ async fn upgrade(s: &Session, mut service: Service, plugin: &PluginSpec, login: 
     {
         return match login.is_empty() {
             true => Ok(()),
-            false => api::renew_login(s, &service, login).await,
+            false => api::renew_login(&s.client, &service, login).await,
         };
     }
     // Distinguishes the new tasks from all earlier ones, including those that were rolled back.
@@ -145,13 +145,13 @@ async fn upgrade(s: &Session, mut service: Service, plugin: &PluginSpec, login: 
     template.force_update = counts.fold(template.force_update, u64::max).wrapping_add(1);
     template.plugin_spec = Some(plugin.clone().into());
     if update_state(&service) == "paused" && can_roll_back(&service) {
-        api::roll_back(s, &service, &[]).await?;
+        api::roll_back(&s.client, &service, &[]).await?;
     }
     api::retry(async || {
         service = s.client.get(&format!("/services/{}", service.id)).await?;
         match service.spec == spec {
             true => Ok(()),
-            false => api::write(s, Some(&service), &spec, login.clone()).await,
+            false => write(s, Some(&service), &spec, login.clone()).await,
         }
     })
     .await
@@ -223,4 +223,11 @@ fn service_name(plugin: &str) -> String {
         .collect::<Vec<_>>()
         .join("-");
     format!("plugin-{}", &words[words.len().saturating_sub(56)..])
+}
+
+async fn write(s: &Session, deployed: Option<&Service>, spec: &ServiceSpec, login: HeaderMap) -> Result<()> {
+    for warning in api::write(&s.client, deployed, spec, login).await? {
+        eprintln!("{}: {warning}", spec.name);
+    }
+    Ok(())
 }

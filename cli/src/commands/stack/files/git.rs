@@ -1,4 +1,4 @@
-//! The paths of a folder that git ignores. Only git knows all rules, and which files are tracked in spite of them.
+//! A project's commit, and the paths of a folder that git ignores. Only git knows all rules, and which files are tracked in spite of them.
 
 use crate::commands::upload::walk;
 use anyhow::{Context, Result, ensure};
@@ -34,7 +34,7 @@ pub fn ignored(project: &Path, folder: &Path) -> Result<BTreeSet<String>> {
 
 /// The files and inner repositories in `folder` that are tracked, or could be added.
 fn wanted_files(repository: &Path, folder: &Path) -> Result<BTreeSet<PathBuf>> {
-    let output = Command::new("git")
+    let output = git(repository)
         .args([
             "--literal-pathspecs",
             "ls-files",
@@ -45,12 +45,6 @@ fn wanted_files(repository: &Path, folder: &Path) -> Result<BTreeSet<PathBuf>> {
             "--",
         ])
         .arg(Path::new(".").join(folder.strip_prefix(repository)?))
-        .current_dir(repository)
-        // A hook that deploys has these set for another repository.
-        .env_remove("GIT_DIR")
-        .env_remove("GIT_WORK_TREE")
-        .env_remove("GIT_INDEX_FILE")
-        .stdin(Stdio::null())
         .output()
         .context("could not run git")?;
     let error = String::from_utf8_lossy(&output.stderr);
@@ -64,4 +58,27 @@ fn wanted_files(repository: &Path, folder: &Path) -> Result<BTreeSet<PathBuf>> {
         .split_terminator('\0')
         .map(|name| repository.join(name))
         .collect())
+}
+
+/// The commit that is checked out, with `-dirty` if tracked files have changed. Empty without git or a repository.
+pub fn commit(project: &Path) -> String {
+    let described = git(project)
+        .args(["describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"])
+        .output();
+    let described = described.ok().filter(|output| output.status.success());
+    described.map_or_else(String::new, |output| {
+        String::from_utf8_lossy(&output.stdout).trim().into()
+    })
+}
+
+fn git(directory: &Path) -> Command {
+    let mut command = Command::new("git");
+    command
+        .current_dir(directory)
+        // A hook that deploys has these set for another repository.
+        .env_remove("GIT_DIR")
+        .env_remove("GIT_WORK_TREE")
+        .env_remove("GIT_INDEX_FILE")
+        .stdin(Stdio::null());
+    command
 }

@@ -6,6 +6,7 @@ mod pack;
 mod paths;
 mod send;
 
+pub use git::commit;
 pub use send::{Outbox, note_size, print_warnings, send};
 
 use super::api;

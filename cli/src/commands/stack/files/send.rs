@@ -149,7 +149,7 @@ async fn confirm(m: &ArgMatches, archives: &[&Archive]) -> Result<()> {
 
 /// Only the node knows what a task has changed in a volume.
 pub async fn print_warnings(s: &Session, stack: &str) {
-    let tasks = api::up_to_date_tasks(s, stack).await.unwrap_or_default();
+    let tasks = api::up_to_date_tasks(&s.client, stack).await.unwrap_or_default();
     let mut newest = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.status.container_status.is_some()) {
         let known = newest

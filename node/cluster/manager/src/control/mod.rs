@@ -18,6 +18,7 @@ mod saved_stack;
 mod secrets_and_configs;
 mod service;
 mod service_actions;
+mod stacks;
 mod standbys;
 pub(crate) mod stored;
 mod task;

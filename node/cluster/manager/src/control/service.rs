@@ -172,6 +172,10 @@ impl Services for Control {
         Ok(self)
     }
 
+    fn stacks(&self) -> Result<&dyn shoal_api_backend::Stacks> {
+        Ok(self)
+    }
+
     fn ingress(&self) -> Result<&dyn shoal_api_backend::Ingress> {
         Ok(self)
     }

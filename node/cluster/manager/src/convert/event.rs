@@ -52,7 +52,8 @@ pub(crate) fn describe(event: &Event) -> Option<Description> {
             | Object::BackupSource(_)
             | Object::Ingress(_)
             | Object::Certificate(_)
-            | Object::Proxy(_),
+            | Object::Proxy(_)
+            | Object::Revision(_),
         ) => return None,
     };
     add_stack(&mut attributes, event.object());

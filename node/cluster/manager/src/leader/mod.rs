@@ -50,6 +50,7 @@ pub(crate) async fn run(manager: Arc<Manager>, certificates: Option<Arc<dyn Lead
                     .stop
                     .run_until_cancelled(crate::volumes::background::run(&manager)),
                 over.run_until_cancelled(one_offs::run(&manager)),
+                over.run_until_cancelled(crate::stacks::run(&manager)),
                 reverted_logs::run(&manager, over.clone()),
                 roles::run(&manager, over.clone()),
                 peer_health::run(&manager, over.clone())

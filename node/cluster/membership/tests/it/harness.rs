@@ -27,6 +27,8 @@ struct Echo(String, Arc<FakeHost>);
 
 #[async_trait]
 impl Http for Echo {
+    fn serve_as(&self, _: Box<dyn Duplex>, _: shoal_api_types::access::Identity) {}
+
     fn serve_engine(&self, connection: Pipe, caller: Caller) {
         tokio::spawn(self.1.clone().serve(connection, caller));
     }

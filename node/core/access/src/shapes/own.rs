@@ -50,6 +50,14 @@ pub(crate) static EXPLANATION: Shape = Fields(&[
     ("Nodes", &Fields(&[("ID Name Reasons", &Text)])),
 ]);
 
+pub(crate) static STACK_HISTORY: Shape = Fields(&[
+    ("Notes", &Text),
+    (
+        "Revisions",
+        &Fields(&[("Kind Outcome CreatedAt Author Commit Changed Failed", &Text)]),
+    ),
+]);
+
 /// Without the ACME account's address and directory, whose URL may hold a token.
 pub(crate) static INGRESS: Shape = Fields(&[
     (

@@ -37,15 +37,16 @@ const RESPONSES: &[(&str, &str, &str)] = &[
     ("/nodes /nodes/{id}", "swarm/node.rs", "Node"),
     ("/shoal/volume-records", "swarm/volume_record.rs", "VolumeRecord"),
     ("/shoal/unused/images /shoal/unused/volumes /shoal/unused/networks", "unused.rs", "UnusedList"),
+    ("/shoal/stacks/{stack}/revisions", "swarm/stack_revision.rs", "StackHistory"),
     ("/shoal/status", "monitor.rs", "StatusResponse"),
     ("/shoal/history", "monitor.rs", "HistoryResponse"),
     ("/shoal/problems", "problems.rs", "ProblemList"),
 ];
 
-/// The reads that are sent as they are, since they hold no part of a spec.
+/// The reads that are sent as they are, since they hold no part of a spec. A stack's progress has what its own user has read.
 const UNFILTERED: &str = "/_ping /version /distribution/{*name}/json /containers/{id}/logs /containers/{id}/stats
     /containers/{id}/attach/ws /services/{id}/logs /tasks/{id}/logs /shoal/networks/doctor /swarm/doctor /shoal/whoami
-    /shoal/metrics/targets";
+    /shoal/metrics/targets /shoal/stacks/{stack}/progress";
 
 /// Hidden from all, except in the specs that a deployer writes.
 const OPTIONS: &str = "Driver.options LogConfig.config DeviceRequest.options EndpointSettings.driver_opts

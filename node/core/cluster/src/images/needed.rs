@@ -7,7 +7,7 @@ use shoal_raft_objects::{NodeId, Service, ServiceImage, TaskSpec, image_key, ima
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
-/// Those of `images` (ids and names) that a [version](versions) of a service has.
+/// Those of `images` (ids and names) that a [version](versions) of a service has, or a revision to which a stack may return.
 pub fn needed_by_services(state: &State, images: &[String]) -> Vec<String> {
     let mut needed = Needed::default();
     for (spec, image) in state
@@ -16,6 +16,13 @@ pub fn needed_by_services(state: &State, images: &[String]) -> Vec<String> {
         .flat_map(|service| versions(state, service))
     {
         needed.add(spec, image);
+    }
+    for version in state
+        .revisions()
+        .iter()
+        .flat_map(|revision| revision.restorable())
+    {
+        needed.add(&version.spec.task_template, version.image.as_deref());
     }
     needed.among(images)
 }

@@ -1,6 +1,6 @@
 //! The leader's part: services that the deploy did not update get the new versions, and unused versions are deleted.
 //!
-//! A version is kept while a spec, a previous spec or a task that has not ended refers to it. That bounds their number.
+//! A version is kept while a spec, a previous spec, a stack's good revision or a task that has not ended refers to it. That bounds their number.
 //! One that the user has removed is not kept for a rollback of a finished update.
 
 use super::{STACK_LABEL, Versioned, is_earlier, is_removed, successor};
@@ -98,6 +98,13 @@ fn delete_unused<T: Versioned>(view: &State, mut earlier: BTreeMap<&str, &T>) ->
         let previous = service.previous_spec.iter();
         for (id, _) in previous.flat_map(|spec| T::references(&spec.task_template)) {
             if is_unfinished || earlier.get(id).is_some_and(|object| !is_removed(*object)) {
+                earlier.remove(id);
+            }
+        }
+    }
+    for version in view.revisions().iter().flat_map(|revision| revision.restorable()) {
+        for (id, _) in T::references(&version.spec.task_template) {
+            if earlier.get(id).is_some_and(|object| !is_removed(*object)) {
                 earlier.remove(id);
             }
         }

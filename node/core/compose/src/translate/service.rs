@@ -89,6 +89,10 @@ pub(super) fn translate(
         always_pull: always_pulls(entry),
         exact_image: None,
         has_update_order: !entry.value["deploy"]["update_config"]["order"].is_null(),
+        keeps_failure: matches!(
+            entry.value["deploy"]["update_config"]["failure_action"].as_str(),
+            Some("pause" | "continue")
+        ),
         has_rollback_order: !entry.value["deploy"]["rollback_config"]["order"].is_null(),
     }
 }

@@ -1,7 +1,7 @@
 use crate::{cluster, deploy, stack, text, translated};
 use serde_json::{from_value, json};
 use shoal_api_types::swarm::{Service, ServiceSpec, Task};
-use shoal_node_core_compose::{Action, Cluster, Stack, jobs, plan, undo, volumes};
+use shoal_node_core_compose::{Action, Cluster, Findings, Stack, jobs, plan, undo, volumes};
 use std::collections::BTreeSet;
 
 const V: &str = "volumes: [{type: volume, source: v, target: /v}]";
@@ -174,7 +174,7 @@ fn a_takeover_restarts_nothing_and_remembers_the_node() {
     let request = volumes::request(&first, &plan(&first, &cluster, &[], false), &cluster);
     assert_eq!((&*request.preferred_node, &*request.data_node), ("b", ""));
 
-    let (undos, findings) = undo::plan(&cluster.services.iter().collect::<Vec<_>>());
+    let (undos, findings) = undo_last_deploy(&cluster.services.iter().collect::<Vec<_>>());
     assert!(
         undos
             .iter()
@@ -251,7 +251,7 @@ fn a_rollback_makes_no_second_writer() {
         deploy(&mut cluster, first, 9);
         deploy(&mut cluster, second, 9);
         let services: Vec<_> = cluster.services.iter().collect();
-        let (undos, findings) = undo::plan(&services);
+        let (undos, findings) = undo_last_deploy(&services);
         let groups: BTreeSet<_> = undo::resulting(&services, &undos)
             .iter()
             .map(|spec| label(spec, GROUP))
@@ -330,4 +330,12 @@ fn differences_from_compose_are_noted() {
         notes.contains("unlike under Compose (web)") && notes.contains("may miss the labels of web"),
         "{notes}"
     );
+}
+
+fn undo_last_deploy<'a>(services: &[&'a Service]) -> (Vec<undo::Undo<'a>>, Findings) {
+    let chosen = shoal_node_core_compose::revision::rollback(services)
+        .0
+        .into_iter();
+    let earlier: Vec<_> = chosen.map(|it| (it, it.previous_spec.clone().unwrap())).collect();
+    undo::plan(services, &earlier, &[])
 }

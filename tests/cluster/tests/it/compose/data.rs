@@ -61,7 +61,7 @@ fn the_copy_last_used_is_found(c: &Cluster) {
     p.expect("diff", 0, &["volume shop_data: on host3"]);
     p.expect(DEPLOY, 0, &["volume shop_data: on host3"]);
     assert_eq!(log(&c.hosts[2], "shop_data"), "start stop start");
-    p.expect(DEPLOY, 0, &["volume shop_data: on host3", "is up to date"]);
+    p.expect(DEPLOY, 0, &["is up to date"]);
 
     p.shoal(
         "volume backup -o d.tar shop_data",

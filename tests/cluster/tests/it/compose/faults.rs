@@ -29,7 +29,7 @@ fn failures_are_reported_with_reason_and_log() {
     p.expect(DEPLOY, 0, &[]);
     p.edit("compose.yaml", "sleep 999", "exit 3");
     fails("was rolled back");
-    p.expect("rollback", 1, &["nothing to roll back"]);
+    p.expect("rollback", 0, &["is rolled back to revision 2"]);
     p.edit("compose.yaml", "rollback", "pause");
     fails("update paused");
     fails("is tried again");

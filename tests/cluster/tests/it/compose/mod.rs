@@ -13,6 +13,7 @@ mod node_volumes;
 mod project_files;
 mod protection;
 mod recovery;
+mod revisions;
 mod stopping;
 mod takeover;
 mod unchanged;
@@ -185,15 +186,21 @@ fn a_project_is_built_deployed_changed_and_removed() {
             "non-zero exit (7)",
             "| migrating",
             "the old version keeps running",
+            "- service app_idle",
+            "has returned to revision 3",
         ];
         assert_eq!(
             app.restarted_by(|| app.expect(&format!("{DEPLOY} --prune"), 1, &failure)),
-            ["app_migrate"]
+            ["app_idle", "app_migrate"]
         );
-        assert_eq!(app.docker("service ls -q --filter name=app_idle"), "");
         app.edit("compose.yaml", "exit 7", "true");
-        app.expect(DEPLOY, 0, &[]);
-        app.expect("rollback --timeout 3m", 0, &["Rolling back app_web"]);
+        app.expect(&format!("{DEPLOY} --prune"), 0, &[]);
+        assert_eq!(app.docker("service ls -q --filter name=app_idle"), "");
+        app.expect(
+            "rollback --timeout 3m",
+            0,
+            &["Rolling back app_web", "+ service app_idle"],
+        );
         app.expect("rm app", 0, &[]);
     });
     for kind in ["service", "secret", "config", "network"] {

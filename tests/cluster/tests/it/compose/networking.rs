@@ -110,8 +110,11 @@ fn a_first_start_has_time_and_its_own_name(c: &Cluster) {
             .contains("80/tcp")
     );
     p.edit("compose.yaml", "    profiles: [never]\n", "");
-    p.expect(DEPLOY, 1, &["did not pass within 2s", "not today"]);
-    p.docker("service rm health_never");
+    p.expect(
+        DEPLOY,
+        1,
+        &["did not pass within 2s", "not today", "- service health_never"],
+    );
 }
 
 /// Returns the successor of the container `old`, which must be reachable before the client's neighbour cache expires.

@@ -191,7 +191,11 @@ fn mixed_builds_keep_the_protection_of_a_stack() {
         if build.is_none() {
             let app = Project::new(&c.hosts[1], "app", FILE);
             app.expect("rm app", 0, &[]);
-            app.expect(DEPLOY, 0, &["shoal.backup=off"]);
+            // This client would store a revision, after which no manager can go back.
+            let mut client = app.host.command(earlier().unwrap().join("shoal"));
+            client.args(["-H", &app.host.url(), "stack"]);
+            let deployed = run(&mut app.inside(client, DEPLOY));
+            check_output(DEPLOY, deployed, 0, &["shoal.backup=off"]);
         }
         assert_eq!(policy(&c.hosts[0], "app_db"), [true; 2]);
         has(&ok(&c.hosts[0], "service ls"), "1/1");

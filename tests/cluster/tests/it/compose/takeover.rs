@@ -70,11 +70,8 @@ fn mixed_builds_keep_the_tasks_and_data_of_stacks() {
     let [tied, plain, removed] = [("tied", &*file), ("plain", DB), ("removed", DB)]
         .map(|(name, file)| Project::new(&c.hosts[1], name, file));
     let restarted = tied.restarted_by(|| {
-        tied.expect(
-            &format!("{DEPLOY} --data-node host3"),
-            0,
-            &["volume tied_common: on host3"],
-        );
+        tied.expect("diff --data-node host3", 0, &["volume tied_common: on host3"]);
+        tied.expect(&format!("{DEPLOY} --data-node host3"), 0, &[]);
         tied.expect(DEPLOY, 0, &["is up to date"]);
     });
     assert_eq!(restarted, [""; 0]);
@@ -112,4 +109,47 @@ fn mixed_builds_keep_the_tasks_and_data_of_stacks() {
     };
     removed.expect(DEPLOY, 0, &[&format!("volume removed_data: on host{}", host + 1)]);
     assert_eq!(log(&c.hosts[host], "removed_data"), "start stop start");
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build: tests/run long builds"]
+fn mixed_builds_return_and_roll_back_each_others_deploys() {
+    let mut c = Cluster::form_of_builds(&[earlier()]);
+    let file = "services: {web: {image: IMAGE, command: sleep 901, stop_signal: SIGKILL, deploy: {update_config: {monitor: 2s}}}}";
+    let args =
+        |p: &Project<'_>| p.docker("service inspect -f {{.Spec.TaskTemplate.ContainerSpec.Args}} app_web");
+    let dir = {
+        let p = Project::new(&c.hosts[0], "app", file);
+        deploy_with_earlier_client(&p, "");
+        p.edit("compose.yaml", "sleep 901", "sleep never");
+        p.expect(DEPLOY, 1, &["has returned to the previous version"]);
+        assert_eq!(args(&p), "[sleep 901]");
+        p.edit("compose.yaml", "never", "902");
+        p.expect(DEPLOY, 0, &[]);
+        p.expect("history", 1, &["stores no revisions"]);
+        p.expect("rollback --timeout 3m", 0, &[]);
+        assert_eq!(args(&p), "[sleep 901]");
+        deploy_with_earlier_client(&p, "");
+        p.dir
+    };
+    c.hosts[0].stop();
+    c.hosts[0].programs = None;
+    c.hosts[0].start();
+    c.await_ready(1);
+    let p = Project {
+        host: &c.hosts[0],
+        dir,
+    };
+    eventually("revisions are stored", Duration::from_secs(60), || {
+        run(&mut p.command("history")).status.success().then_some(())
+    });
+    p.expect("rollback --timeout 3m", 0, &[]);
+    assert_eq!(args(&p), "[sleep 901]");
+    p.edit("compose.yaml", "902", "903");
+    deploy_with_earlier_client(&p, "");
+    p.edit("compose.yaml", "903", "never");
+    p.expect(DEPLOY, 1, &["has returned to revision 3"]);
+    assert_eq!(args(&p), "[sleep 903]");
+    p.expect("rollback --timeout 3m --to 1", 0, &[]);
+    assert_eq!(args(&p), "[sleep 902]");
 }

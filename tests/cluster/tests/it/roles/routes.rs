@@ -56,7 +56,9 @@ fn reads_hide_values(host: &Host, user: &User, role: Role, objects: &BTreeMap<&s
         .filter(|rule| rule.method == "GET" && rule.role <= role && rule.action != "attach");
     let reads = reads.map(|rule| (rule, objects.get(rule.kind).map_or("", String::as_str)));
     for (rule, status, body) in send_rules(host, user, reads) {
-        assert_eq!(status, 200, "{role}: {rule:?}: {body}");
+        // Only the command that made a revision has its token.
+        let expected = if rule.action == "progress" { 404 } else { 200 };
+        assert_eq!(status, expected, "{role}: {rule:?}: {body}");
         assert!(
             !body.contains(CANARY) && !body.contains(ENCODED_CANARY),
             "{role}: {rule:?}: {body}"
@@ -82,6 +84,8 @@ fn other_stacks_do_not_exist(host: &Host, deployer: &User, blog: &BTreeMap<&str,
     });
     for (rule, status, body) in send_rules(host, deployer, requests) {
         match rule.pattern.contains('{') {
+            // Refused by its name, whether or not it exists.
+            true if rule.kind == "stack" => assert_eq!(status, 403, "{rule:?}: {body}"),
             true => assert_eq!(status, 404, "{rule:?}: {body}"),
             false => assert!(
                 status == 200 && !body.contains("blog"),
@@ -124,6 +128,7 @@ fn objects(manager: &Host, stack: &str) -> BTreeMap<&'static str, String> {
         ("container", container),
         ("task", manager.docker_ok(&["service", "ps", "-q", &service])),
         ("service", service),
+        ("stack", stack.to_owned()),
         ("image", IMAGE.to_owned()),
         ("node", format!("host{}", manager.number)),
         ("network", format!("{stack}_default")),

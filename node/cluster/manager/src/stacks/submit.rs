@@ -1,0 +1,228 @@
+//! Checks a deploy or a rollback, and stores it as the stack's next revision.
+
+use super::host::Leader;
+use super::store;
+use crate::feature_level::{self, Scope};
+use crate::manager::Manager;
+use serde::Deserialize;
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::swarm::{
+    PlannedRequest, RevisionKind, STACK_CHANGE_BYTES_MAX, STACK_NOTES_MAX, StackChange, StackChangeResponse,
+};
+use shoal_node_core_cluster::validate;
+use shoal_node_core_compose::history::{self, SERVICES_BYTES_MAX, Target};
+use shoal_node_core_compose::{Live, STACK_LABEL};
+use shoal_node_stacks::{Deploy, Rollback, api};
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{Concealed, FeatureLevel, NetworkId, Revision};
+use std::sync::Arc;
+
+/// In bytes, of a token, a commit and a user's name.
+const TEXT_MAX: usize = 200;
+/// In bytes, of a note's digest.
+const NOTE_MAX: usize = 16;
+
+pub(crate) async fn submit(
+    manager: &Arc<Manager>,
+    stack: &str,
+    change: StackChange,
+) -> Result<StackChangeResponse> {
+    let request = serde_json::to_string(&change).map_err(Error::internal)?;
+    let deploy = read(stack, &change, request.len()).map_err(|why| {
+        Error::invalid(format!(
+            "could not accept the revision of stack {stack}, and nothing was changed: {why}"
+        ))
+    })?;
+    let ledger = &manager.ledger;
+    let state = ledger.current().await?;
+    let stored = |state: &State| {
+        let mut own = state.revisions().named(stack);
+        own.find(|it| it.stack == stack && it.token.0 == change.token)
+            .map(|it| it.number)
+    };
+    let response = |number, requests| Ok(StackChangeResponse { number, requests });
+    if let Some(number) = stored(&state) {
+        return response(number, Vec::new());
+    }
+    if change.rehearse || deploy.is_none() {
+        let requests = check(manager, &state, stack, &change, deploy).await?;
+        if change.rehearse {
+            return response(0, requests);
+        }
+    }
+    feature_level::require(
+        ledger,
+        Scope::Managers,
+        FeatureLevel::V8,
+        "storing a stack's revisions",
+    )
+    .await?;
+    let _turn = manager.stack_submissions.lock().await;
+    // Apart from the new revision, because each can fill most of an entry of the log.
+    let record_found = |state: &State| {
+        let (revisions, _) = store::settled(state, stack, ledger.now().clock);
+        let is_found = revisions.last().is_some_and(|it| it.kind == RevisionKind::Found);
+        match is_found && stored(state).is_none() {
+            true => Ok((store::replace(state, stack, revisions), ())),
+            false => Ok((Vec::new(), ())),
+        }
+    };
+    ledger.change(record_found).await?;
+    let append = |state: &State| {
+        if let Some(number) = stored(state) {
+            return Ok((Vec::new(), number));
+        }
+        let (mut revisions, live) = store::settled(state, stack, ledger.now().clock);
+        let (target, number) = (
+            target(stack, &revisions, &live, &change)?,
+            history::next_number(&revisions),
+        );
+        revisions.push(Revision {
+            number,
+            kind: match change.deploy {
+                Some(_) => RevisionKind::Deploy,
+                None => RevisionKind::Rollback,
+            },
+            author: change.author.user.clone(),
+            commit: change.commit.clone(),
+            notes: change.notes.clone(),
+            restored: target.number,
+            services: target.services,
+            token: Concealed(change.token.clone()),
+            request: Concealed(request.clone()),
+            ..Revision::default()
+        });
+        history::expire(&mut revisions);
+        Ok((store::replace(state, stack, revisions), number))
+    };
+    let number = ledger.change(append).await?;
+    manager.stack_submitted.notify_one();
+    response(number, Vec::new())
+}
+
+/// Returns the deploy, if it is one.
+fn read(stack: &str, change: &StackChange, bytes: usize) -> Result<Option<Deploy>, String> {
+    if bytes > STACK_CHANGE_BYTES_MAX {
+        return Err(api::too_large(bytes));
+    }
+    let is_plain = |text: &str, max| text.len() <= max && !text.contains(char::is_control);
+    let texts = [stack, &change.token, &change.commit, &change.author.user];
+    if change.token.is_empty() || !texts.iter().all(|text| is_plain(text, TEXT_MAX)) {
+        return Err(format!(
+            "it needs a Token; that, its Commit and the stack's name may have {TEXT_MAX} printable bytes"
+        ));
+    }
+    if change.notes.len() > STACK_NOTES_MAX || !change.notes.iter().all(|note| is_plain(note, NOTE_MAX)) {
+        return Err(format!(
+            "it may have {STACK_NOTES_MAX} Notes of {NOTE_MAX} printable bytes"
+        ));
+    }
+    let Some(deploy) = &change.deploy else {
+        return Ok(None);
+    };
+    let deploy = Deploy::deserialize(deploy).map_err(|error| format!("invalid Deploy: {error}"))?;
+    let specs: Vec<_> = deploy
+        .stack
+        .services
+        .iter()
+        .map(|service| &service.spec)
+        .collect();
+    let is_own = specs
+        .iter()
+        .all(|spec| spec.labels.get(STACK_LABEL).is_some_and(|name| name == stack));
+    if deploy.stack.name != stack || !is_own {
+        return Err("it has services of another stack".into());
+    }
+    if !history::fits(&specs) {
+        let max = SERVICES_BYTES_MAX >> 20;
+        return Err(format!(
+            "its services' settings exceed {max} MiB: move large values into files, or split the stack"
+        ));
+    }
+    Ok(Some(deploy))
+}
+
+fn target(stack: &str, revisions: &[Revision], live: &[Live], change: &StackChange) -> Result<Target> {
+    match change.deploy {
+        Some(_) => Ok(history::fallback(revisions, live)),
+        None if live.is_empty() => Err(Error::not_found(format!("nothing found in stack: {stack}"))),
+        None => history::rollback(revisions, live, change.to)
+            .map_err(|why| Error::invalid(format!("stack {stack} {why}"))),
+    }
+}
+
+/// Returns the requests that the change would make.
+async fn check(
+    manager: &Arc<Manager>,
+    state: &State,
+    stack: &str,
+    change: &StackChange,
+    deploy: Option<Deploy>,
+) -> Result<Vec<PlannedRequest>> {
+    let (revisions, live) = store::settled(state, stack, manager.ledger.now().clock);
+    let target = target(stack, &revisions, &live, change)?;
+    if deploy.is_none() {
+        check_references(state, stack, &target, &live)?;
+    }
+    let leader = Leader::new(manager, stack, change, None)?;
+    let (leave_data, role) = (change.leave_data.clone(), change.author.grant.role);
+    let checked = move || {
+        let applier = leader.applier();
+        let rollback = Rollback {
+            target: &target,
+            leave_data: &leave_data,
+            role,
+        };
+        tokio::runtime::Handle::current().block_on(async {
+            match &deploy {
+                Some(deploy) => applier.rehearse_deploy(deploy).await,
+                None => applier.check_rollback(&rollback).await,
+            }
+        })
+    };
+    // Planning a large stack would block a thread of the runtime for too long.
+    let checked = tokio::task::spawn_blocking(checked)
+        .await
+        .map_err(Error::internal)?;
+    checked.map_err(|error| {
+        let message = api::message(&error);
+        match error.downcast_ref().and_then(shoal_api_client::Error::status) {
+            Some(403) => Error::forbidden(message),
+            _ if api::is_transient(&error) => Error::unavailable(message),
+            _ => Error::invalid(message),
+        }
+    })
+}
+
+/// A revision does not keep a user from removing a network, a secret or a config.
+fn check_references(state: &State, stack: &str, target: &Target, live: &[Live]) -> Result<()> {
+    for spec in target.services.iter().map(|version| &version.spec) {
+        if live.iter().any(|now| now.service.spec == *spec) {
+            continue;
+        }
+        let is_removed = |id: &str| {
+            id != "none"
+                && state
+                    .network(&NetworkId::new(id))
+                    .is_none_or(|it| it.is_deleted())
+        };
+        let why = match validate::references(state, &spec.task_template) {
+            Err(why) => why.to_string(),
+            Ok(())
+                if spec
+                    .task_template
+                    .networks
+                    .iter()
+                    .any(|it| is_removed(&it.target)) =>
+            {
+                "one of its networks was removed".into()
+            }
+            Ok(()) => continue,
+        };
+        return Err(Error::invalid(format!(
+            "stack {stack} cannot be rolled back, and nothing was changed:\n  {}: {why}: deploy the earlier file",
+            spec.name
+        )));
+    }
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! What all steps of a deploy or a rollback share.
+
+use crate::api;
+use anyhow::Result;
+use futures_util::future::LocalBoxFuture;
+use serde::{Deserialize, Serialize};
+use shoal_api_client::Client;
+use shoal_api_types::swarm::{OutputLine, RevisionOutcome, Tone};
+use shoal_node_core_compose::Live;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The leader, or a command in a terminal.
+pub trait Host {
+    fn print(&self, line: OutputLine);
+    /// Replaces the rows that show the services' progress. No rows end that display.
+    fn show(&self, rows: Vec<OutputLine>);
+    /// Returns once the checkpoint is durable.
+    fn save(&self, checkpoint: &Checkpoint) -> LocalBoxFuture<'_, ()>;
+    /// The stack's services with their whole specs, whatever the user may read.
+    fn live(&self) -> LocalBoxFuture<'_, Result<Vec<Live>>>;
+}
+
+pub struct Applier<'a> {
+    pub client: &'a Client,
+    pub host: &'a dyn Host,
+    pub stack: &'a str,
+    /// For each wait.
+    pub timeout: Option<Duration>,
+    /// Ends after the writes. The leader never does.
+    pub detach: bool,
+}
+
+/// How far a change has come.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Checkpoint {
+    /// The services to write, each with the version that it had before; 0 for a new one.
+    pub(crate) planned: BTreeMap<String, u64>,
+    pub(crate) pruned: BTreeSet<String>,
+    pub(crate) renews_certificate: bool,
+    /// Once all is written: the services to wait for.
+    pub(crate) awaited: Option<Vec<Awaited>>,
+    /// Once a deploy has failed, and begins to return.
+    pub(crate) failure: Option<Failure>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Awaited {
+    pub name: String,
+    pub label: Option<String>,
+    pub written: bool,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Failure {
+    pub error: String,
+    pub services: Vec<String>,
+    /// Another command has changed the stack meanwhile.
+    pub is_overruled: bool,
+}
+
+pub struct Ending {
+    pub outcome: RevisionOutcome,
+    pub changed: Vec<String>,
+    pub failed: Vec<String>,
+    /// The last line of a success, or the error.
+    pub result: Result<String, String>,
+}
+
+impl Checkpoint {
+    pub fn is_written(&self) -> bool {
+        self.awaited.is_some()
+    }
+
+    /// The services that it writes or removes.
+    pub fn changed(&self) -> Vec<String> {
+        self.planned.keys().chain(&self.pruned).cloned().collect()
+    }
+
+    pub(crate) fn end(&self, outcome: RevisionOutcome, result: Result<String, String>) -> Ending {
+        Ending {
+            outcome,
+            changed: self.changed(),
+            failed: self.failure.iter().flat_map(|it| it.services.clone()).collect(),
+            result,
+        }
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Failure {
+        Failure {
+            error: api::message(&error),
+            ..Failure::default()
+        }
+    }
+}
+
+impl Applier<'_> {
+    pub(crate) async fn retry<T>(&self, attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+        api::retry(|text| self.warn(text), attempt).await
+    }
+
+    pub(crate) fn warn(&self, text: String) {
+        self.host.print(Tone::Warning.line(text));
+    }
+
+    pub(crate) fn warn_of(&self, service: &str, warnings: Vec<String>) {
+        for warning in warnings {
+            self.warn(format!("{service}: {warning}"));
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! A deploy from its first write to its outcome, with the return to the last good revision.
+
+use crate::applier::{Applier, Awaited, Checkpoint, Ending, Failure};
+use crate::watch::Options;
+use crate::writes::Deploy;
+use crate::{api, restore};
+use anyhow::{Result, bail};
+use shoal_api_types::swarm::{RevisionOutcome, VolumeRecord};
+use shoal_node_core_compose::history::Target;
+use shoal_node_core_compose::{Findings, restore as decide};
+use std::collections::BTreeSet;
+
+const UNCHANGED: &str = "No service was changed";
+
+/// What a return has left of the failed deploy.
+struct Remainder {
+    /// It had nothing to undo.
+    is_untouched: bool,
+    held: Vec<String>,
+    notes: Vec<String>,
+}
+
+impl Applier<'_> {
+    /// `fallback` has no services if there is nothing to return to.
+    pub async fn deploy(&self, deploy: &Deploy, fallback: &Target, mut checkpoint: Checkpoint) -> Ending {
+        let failure = match checkpoint.failure.clone() {
+            Some(failure) => failure,
+            None => match self.roll_out(deploy, fallback, &mut checkpoint).await {
+                Ok(()) => {
+                    return checkpoint.end(RevisionOutcome::Succeeded, Ok(self.summary(deploy, &checkpoint)));
+                }
+                Err(failure) => failure,
+            },
+        };
+        checkpoint.failure = Some(failure.clone());
+        let (outcome, state) = match self.reason_to_stay(deploy, fallback, &checkpoint, &failure) {
+            Some(state) => (RevisionOutcome::Failed, state),
+            None => {
+                self.host.save(&checkpoint).await;
+                let returned = self.go_back(deploy, fallback, &checkpoint).await;
+                match returned {
+                    Ok(left) if left.is_untouched && checkpoint.changed().is_empty() => {
+                        (RevisionOutcome::Returned, UNCHANGED.into())
+                    }
+                    returned => self.describe_return(fallback, returned),
+                }
+            }
+        };
+        checkpoint.end(outcome, Err(format!("{}\n{state}", failure.error)))
+    }
+
+    async fn roll_out(
+        &self,
+        deploy: &Deploy,
+        fallback: &Target,
+        checkpoint: &mut Checkpoint,
+    ) -> Result<(), Failure> {
+        if !checkpoint.is_written() {
+            // The wait for jobs comes before the first write of a service, and not again for the deploy's own.
+            if checkpoint.planned.is_empty() {
+                self.prepare(deploy, checkpoint).await?;
+            }
+            let awaited = self
+                .retry(async || self.write_services(deploy, checkpoint).await)
+                .await?;
+            checkpoint.awaited = Some(awaited);
+            self.host.save(checkpoint).await;
+        }
+        if self.detach {
+            return Ok(());
+        }
+        let returns =
+            |name: &str| !deploy.keep_failed && !fallback.services.is_empty() && !keeps_failure(deploy, name);
+        let options = Options {
+            hides_unchanged: true,
+            is_fatal: Some(&returns),
+        };
+        let awaited = checkpoint.awaited.as_deref().unwrap_or_default();
+        self.watch(restore::watched(awaited), options).await
+    }
+
+    fn summary(&self, deploy: &Deploy, checkpoint: &Checkpoint) -> String {
+        match checkpoint.planned.len() {
+            0 if !checkpoint.renews_certificate => format!("Stack {} is up to date", self.stack),
+            count => format!(
+                "Stack {} is deployed: {count} of {} services changed",
+                self.stack,
+                deploy.stack.selected().count()
+            ),
+        }
+    }
+
+    /// The state that a failed deploy leaves, unless it returns.
+    fn reason_to_stay(
+        &self,
+        deploy: &Deploy,
+        fallback: &Target,
+        checkpoint: &Checkpoint,
+        failure: &Failure,
+    ) -> Option<String> {
+        let stays = |why: &str| {
+            let (stack, good) = (self.stack, name_of(fallback));
+            format!(
+                "The failed version stays, because {why}: `shoal stack rollback {stack}` returns to {good}"
+            )
+        };
+        let explicit = failure.services.iter().find(|name| keeps_failure(deploy, name));
+        Some(match explicit {
+            _ if !checkpoint.is_written() && checkpoint.changed().is_empty() => UNCHANGED.into(),
+            _ if failure.is_overruled => "The stack stays as the other command has left it".into(),
+            _ if fallback.services.is_empty() => {
+                "The stack has no good revision to return to: remove the cause, then deploy again".into()
+            }
+            _ if deploy.keep_failed => stays("of --keep-failed or --allow-pending"),
+            Some(name) => stays(&format!("of the failure_action of {name}")),
+            None => return None,
+        })
+    }
+
+    async fn go_back(
+        &self,
+        deploy: &Deploy,
+        fallback: &Target,
+        checkpoint: &Checkpoint,
+    ) -> Result<Remainder> {
+        let selected = deploy.stack.selected().map(|service| &service.spec.name);
+        let scope: BTreeSet<String> = selected.chain(&checkpoint.pruned).cloned().collect();
+        let mut awaited: Vec<Awaited> = Vec::new();
+        let attempt = async || self.write_return(fallback, &scope, &mut awaited).await;
+        let remainder = self.retry(attempt).await?;
+        // Services that have returned by themselves, or under the previous leader.
+        let live = self.retry(async || self.host.live().await).await?;
+        for now in live
+            .iter()
+            .filter(|now| checkpoint.planned.contains_key(now.name()))
+        {
+            let state = now
+                .service
+                .update_status
+                .as_ref()
+                .map_or("", |status| &status.state);
+            if state.starts_with("rollback") && awaited.iter().all(|one| one.name != now.name()) {
+                awaited.push(Awaited {
+                    name: now.name().into(),
+                    label: None,
+                    written: false,
+                });
+            }
+        }
+        self.until_ready(restore::watched(&awaited)).await?;
+        Ok(remainder)
+    }
+
+    async fn write_return(
+        &self,
+        fallback: &Target,
+        scope: &BTreeSet<String>,
+        awaited: &mut Vec<Awaited>,
+    ) -> Result<Remainder> {
+        let mut has_waited = false;
+        loop {
+            let live = self.host.live().await?;
+            let tasks = api::objects(self.client, "/tasks", self.stack).await?;
+            let records: Vec<VolumeRecord> = match self.client.get("/shoal/volume-records").await {
+                Err(error) if api::is_unavailable(&error) => Vec::new(),
+                records => records?,
+            };
+            let failure = decide::Failure {
+                scope,
+                tasks: &tasks,
+                records: &records,
+            };
+            let plan = decide::after_failure(&live, &fallback.services, &failure);
+            let Findings { refusals, notes } = &plan.findings;
+            if let Some(refusal) = refusals.first() {
+                bail!("{refusal}");
+            }
+            // A new image may start on its data during the wait, so the plan is made again after it.
+            if !std::mem::replace(&mut has_waited, true) {
+                self.until_jobs_end(&restore::stopped_by(&plan)).await?;
+                continue;
+            }
+            awaited.retain(|one| plan.writes.iter().all(|write| write.spec.name != one.name));
+            awaited.extend(plan.writes.iter().map(restore::awaited));
+            self.restore(&plan, &[]).await?;
+            return Ok(Remainder {
+                is_untouched: awaited.is_empty() && plan.removed.is_empty() && plan.held.is_empty(),
+                held: plan.held.iter().map(ToString::to_string).collect(),
+                notes: notes.iter().map(ToString::to_string).collect(),
+            });
+        }
+    }
+
+    fn describe_return(&self, fallback: &Target, returned: Result<Remainder>) -> (RevisionOutcome, String) {
+        let (stack, good) = (self.stack, name_of(fallback));
+        let Remainder { held, notes, .. } = match returned {
+            Ok(remainder) => remainder,
+            Err(error) => {
+                let why = api::message(&error);
+                let remedy = format!(
+                    "`shoal stack ps {stack}` shows what runs now, and `shoal stack rollback {stack}` tries again"
+                );
+                return (
+                    RevisionOutcome::Failed,
+                    format!("Could not return to {good}: {why}\n{remedy}"),
+                );
+            }
+        };
+        let indented = |lines: &[String]| lines.iter().map(|line| format!("\n  {line}")).collect::<String>();
+        let (held, notes) = (indented(&held), indented(&notes));
+        match held.is_empty() {
+            true => (
+                RevisionOutcome::Returned,
+                format!("Stack {stack} has returned to {good}{notes}"),
+            ),
+            false => (
+                RevisionOutcome::Failed,
+                format!(
+                    "Stack {stack} has returned to {good}, except for:{held}{notes}\n\
+                     If the earlier version can use the data as it is now, confirm with `shoal stack rollback {stack}`"
+                ),
+            ),
+        }
+    }
+}
+
+fn keeps_failure(deploy: &Deploy, name: &str) -> bool {
+    let mut services = deploy.stack.services.iter();
+    services.any(|service| service.spec.name == name && service.keeps_failure)
+}
+
+fn name_of(target: &Target) -> String {
+    let number = target.number;
+    number.map_or("the previous version".into(), |number| {
+        format!("revision {number}")
+    })
+}

@@ -1,0 +1,281 @@
+//! A stack's stored revisions: what a new one adds, where a rollback or a failed deploy returns to, and which ones expire.
+//!
+//! Each function takes the revisions of one stack, oldest first. A revision is good if it succeeded and still has its services.
+
+use crate::version::{Live, find, has_same_containers, is_same};
+use crate::{Finding, revision};
+use shoal_api_types::swarm::{RevisionKind, RevisionOutcome, Service};
+use shoal_raft_objects::{Revision, ServiceVersion, codec};
+
+/// Each good one keeps its images, files and secrets from being deleted.
+const GOOD_MAX: usize = 5;
+const REVISIONS_MAX: usize = 20;
+/// Of one revision's services. With the request, they must fit in one entry of the log.
+pub const SERVICES_BYTES_MAX: usize = 3 << 20;
+
+/// The versions to write, and the revision that they come from.
+#[derive(Debug, Default)]
+pub struct Target {
+    pub number: Option<u64>,
+    pub services: Vec<ServiceVersion>,
+    pub notes: Vec<Finding>,
+    /// The newest revision failed, so a stack that has these versions already needs nothing more.
+    pub ends_failure: bool,
+}
+
+/// The history at the start of a change: one that is still applied is superseded, and the work of other clients is recorded.
+/// `is_steady` tells whether all services have been running as specified for a while.
+pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> bool) -> Vec<Revision> {
+    // The stack was removed, and this is a new one of its name.
+    if live.is_empty() {
+        return Vec::new();
+    }
+    let mut revisions = revisions.to_vec();
+    revisions.retain(|revision| revision.outcome != RevisionOutcome::Unchanged);
+    if let Some(newest) = revisions
+        .last_mut()
+        .filter(|it| it.outcome == RevisionOutcome::Applying)
+    {
+        end(newest, RevisionOutcome::Superseded, snapshot(live));
+        return revisions;
+    }
+    let known = revisions.last().map_or(&[][..], |newest| &newest.services);
+    // Scaling, restarts and moves make no revision.
+    let has_drifted = |now: &&Live| {
+        find(known, now.name()).is_none_or(|old| {
+            old.spec.labels.get(revision::LABEL) != now.service.spec.labels.get(revision::LABEL)
+                || !has_same_containers(old, &now.version())
+        })
+    };
+    let drifted: Vec<&Live> = live.iter().filter(has_drifted).collect();
+    let names = known.iter().map(|old| old.spec.name.as_str());
+    let removed = names.filter(|name| live.iter().all(|now| now.name() != *name));
+    let changed = drifted.iter().map(|now| now.name()).chain(removed);
+    let changed: Vec<String> = changed.map(str::to_owned).collect();
+    // What has failed may work by now, as when a node has returned.
+    let has_failed = revisions
+        .last()
+        .is_some_and(|it| it.outcome == RevisionOutcome::Failed);
+    if changed.is_empty() && !(has_failed && is_steady()) {
+        return revisions;
+    }
+    // The rest of a failed revision does not become good because another service was changed.
+    let after_failure = revisions.last().is_some_and(|newest| !serves_good(newest));
+    let is_suspect = |now: &&Live| now.is_unproven() && (after_failure || has_drifted(now));
+    let failed: Vec<String> = live
+        .iter()
+        .filter(is_suspect)
+        .map(|now| now.name().into())
+        .collect();
+    revisions.push(Revision {
+        number: next_number(&revisions),
+        kind: RevisionKind::Found,
+        outcome: match failed.is_empty() {
+            true => RevisionOutcome::Succeeded,
+            false => RevisionOutcome::Failed,
+        },
+        changed,
+        failed,
+        services: snapshot(live),
+        ..Revision::default()
+    });
+    revisions
+}
+
+pub fn next_number(revisions: &[Revision]) -> u64 {
+    revisions.last().map_or(1, |newest| newest.number + 1)
+}
+
+/// Where a deploy that begins now returns to if it fails. That includes scaling and labels since a good revision.
+pub fn fallback(revisions: &[Revision], live: &[Live]) -> Target {
+    let Some(good) = revisions.iter().rfind(|revision| is_good(revision)) else {
+        return Target::default();
+    };
+    Target {
+        number: Some(good.number),
+        services: match revisions.last().is_some_and(serves_good) {
+            true => snapshot(live),
+            false => good.services.clone(),
+        },
+        ..Target::default()
+    }
+}
+
+/// The same for a cluster that stores no revisions.
+pub fn unstored_fallback(live: &[Live]) -> Target {
+    let is_good = !live.iter().any(Live::is_unproven);
+    Target {
+        services: live.iter().filter(|_| is_good).map(Live::version).collect(),
+        ..Target::default()
+    }
+}
+
+/// The target of `stack rollback`, or the reason why it has none.
+pub fn rollback(revisions: &[Revision], live: &[Live], to: Option<u64>) -> Result<Target, String> {
+    let Some(newest) = revisions.last() else {
+        return match to {
+            None => Ok(inferred(live)),
+            Some(_) => Err("has no stored revisions".into()),
+        };
+    };
+    let mut good = revisions.iter().rev().filter(|revision| is_good(revision));
+    let ends_failure = newest.outcome != RevisionOutcome::Succeeded;
+    let chosen = match to {
+        Some(number) => Some(good.clone().find(|it| it.number == number).ok_or_else(|| {
+            let numbers: Vec<String> = good.map(|it| it.number.to_string()).collect();
+            match numbers.is_empty() {
+                true => format!("has no good revision {number}, nor any other"),
+                false => format!(
+                    "has no good revision {number}: choose one of {}",
+                    numbers.join(", ")
+                ),
+            }
+        })?),
+        // One that has not succeeded is tried again.
+        None if ends_failure && newest.kind == RevisionKind::Rollback => {
+            good.find(|it| Some(it.number) == newest.restored)
+        }
+        None if ends_failure => good.next(),
+        // A script that repeats the command must not go further back.
+        None if newest.kind == RevisionKind::Rollback => {
+            return Err(
+                "has nothing to roll back: it is rolled back already, and --to N selects another revision"
+                    .into(),
+            );
+        }
+        None => good.find(|it| !has_same_services(&it.services, &newest.services)),
+    };
+    let Some(chosen) = chosen else {
+        let has_failed =
+            |it: &Revision| matches!(it.outcome, RevisionOutcome::Failed | RevisionOutcome::Returned);
+        return match !ends_failure && revisions.iter().any(has_failed) {
+            true => Err("has nothing to roll back: no earlier revision is good".into()),
+            false => Ok(inferred(live)),
+        };
+    };
+    let with_later_changes = |version: &ServiceVersion| {
+        let now = live.iter().find(|now| now.name() == version.spec.name);
+        let mut version = version.clone();
+        match now.zip(find(&newest.services, &version.spec.name)) {
+            Some((now, left)) if is_same(left, &version) => version = now.version(),
+            Some((now, left)) if left.spec.mode != now.service.spec.mode => {
+                version.spec.mode.clone_from(&now.service.spec.mode);
+            }
+            _ => {}
+        }
+        version
+    };
+    Ok(Target {
+        number: Some(chosen.number),
+        services: chosen.services.iter().map(with_later_changes).collect(),
+        notes: Vec::new(),
+        ends_failure,
+    })
+}
+
+/// For a stack whose last deploy is not stored: the previous specs of the services that its labels name.
+pub fn inferred(live: &[Live]) -> Target {
+    let services: Vec<&Service> = live.iter().map(|now| &now.service).collect();
+    let (chosen, notes) = revision::rollback(&services);
+    let version = |now: &Live| {
+        let is_chosen = chosen.iter().any(|service| service.id == now.service.id);
+        now.previous()
+            .filter(|_| is_chosen)
+            .unwrap_or_else(|| now.version())
+    };
+    Target {
+        services: live.iter().map(version).collect(),
+        notes,
+        ..Target::default()
+    }
+}
+
+/// Records the outcome of the newest revision, whose `changed` is set, and drops what has expired.
+pub fn finish(revisions: &mut Vec<Revision>, outcome: RevisionOutcome, live: &[Live]) {
+    let Some((newest, earlier)) = revisions.split_last_mut() else {
+        return;
+    };
+    let was_good = earlier.last().is_some_and(is_good);
+    let good = earlier.iter().rfind(|revision| is_good(revision));
+    // A deploy of named services says nothing about another one that had failed before.
+    let proven = |now: &Live| {
+        let old = good.filter(|_| outcome == RevisionOutcome::Succeeded && now.is_unproven());
+        let old = old.and_then(|good| find(&good.services, now.name()));
+        old.cloned().unwrap_or_else(|| now.version())
+    };
+    match was_good && newest.changed.is_empty() {
+        true => end(newest, RevisionOutcome::Unchanged, Vec::new()),
+        false => end(newest, outcome, bounded(live.iter().map(proven).collect())),
+    }
+    expire(revisions);
+}
+
+fn end(revision: &mut Revision, outcome: RevisionOutcome, services: Vec<ServiceVersion>) {
+    (revision.outcome, revision.services) = (outcome, services);
+    revision.request = Default::default();
+    if revision.kind == RevisionKind::Deploy && outcome != RevisionOutcome::Returned {
+        revision.restored = None;
+    }
+}
+
+/// No number of failures displaces a good revision.
+pub fn expire(revisions: &mut Vec<Revision>) {
+    let is_listed = |revision: &&Revision| revision.outcome != RevisionOutcome::Unchanged;
+    let newest = revisions
+        .iter()
+        .rfind(is_listed)
+        .map_or(0, |newest| newest.number);
+    let good = revisions.iter().rev().filter(|revision| is_good(revision));
+    let good: Vec<u64> = good.map(|revision| revision.number).take(GOOD_MAX).collect();
+    let oldest = good.get(GOOD_MAX - 1).copied().unwrap_or(0);
+    let mut room = REVISIONS_MAX - good.len();
+    revisions.reverse();
+    revisions.retain_mut(|revision| {
+        if revision.number < newest {
+            revision.checkpoint = Default::default();
+        }
+        if good.contains(&revision.number) {
+            return true;
+        }
+        if revision.number < newest {
+            revision.services.clear();
+        }
+        let is_kept = room > 0 && revision.number > oldest;
+        room -= usize::from(is_kept);
+        is_kept
+    });
+    revisions.reverse();
+}
+
+fn is_good(revision: &Revision) -> bool {
+    revision.outcome == RevisionOutcome::Succeeded && !revision.services.is_empty()
+}
+
+fn serves_good(newest: &Revision) -> bool {
+    matches!(
+        newest.outcome,
+        RevisionOutcome::Succeeded | RevisionOutcome::Returned
+    )
+}
+
+fn has_same_services(a: &[ServiceVersion], b: &[ServiceVersion]) -> bool {
+    a.len() == b.len()
+        && a.iter()
+            .all(|one| find(b, &one.spec.name).is_some_and(|other| is_same(one, other)))
+}
+
+fn snapshot(live: &[Live]) -> Vec<ServiceVersion> {
+    bounded(live.iter().map(Live::version).collect())
+}
+
+/// Other clients can make a stack larger than a deploy may. Such a revision is not good.
+fn bounded(services: Vec<ServiceVersion>) -> Vec<ServiceVersion> {
+    match fits(&services) {
+        true => services,
+        false => Vec::new(),
+    }
+}
+
+pub fn fits(services: &impl serde::Serialize) -> bool {
+    codec::encode(services).is_ok_and(|bytes| bytes.len() <= SERVICES_BYTES_MAX)
+}

@@ -1,0 +1,229 @@
+//! Which revision a stack returns to, and what that writes.
+
+use crate::text;
+use serde_json::{Value, from_value, json};
+use shoal_api_types::swarm::RevisionOutcome::{self, *};
+use shoal_api_types::swarm::{RevisionKind, Service, Task};
+use shoal_node_core_compose::restore::{self, Failure, Restoration};
+use shoal_node_core_compose::{Live, history};
+use shoal_raft_objects::{ResolvedImage, Revision, ServiceImage, ServiceVersion, image_of};
+use std::sync::Arc;
+
+fn service(name: &str, image: &str, mode: Value, mounts: Value) -> Live {
+    let container = json!({"Image": image, "Mounts": mounts});
+    let spec = json!({"Name": name, "Mode": mode, "TaskTemplate": {"ContainerSpec": container}});
+    Live::from(from_value::<Service>(json!({"ID": name, "Spec": spec})).unwrap())
+}
+
+fn web(image: &str, replicas: u64) -> Live {
+    service(
+        "web",
+        image,
+        json!({"Replicated": {"Replicas": replicas}}),
+        json!([]),
+    )
+}
+
+fn db(image: &str, volume: &str) -> Live {
+    let mounts = json!([{"Type": "volume", "Source": volume, "Target": "/d"}]);
+    service("db", image, json!({"Replicated": {"Replicas": 1}}), mounts)
+}
+
+fn job(image: &str) -> Live {
+    service("job", image, json!({"ReplicatedJob": {}}), json!([]))
+}
+
+fn versions(live: &[Live]) -> Vec<ServiceVersion> {
+    live.iter().map(Live::version).collect()
+}
+
+fn written(plan: &Restoration<'_>) -> Vec<String> {
+    let writes = plan.writes.iter().map(|write| &write.spec);
+    writes
+        .map(|spec| format!("{}={}", spec.name, image_of(&spec.task_template)))
+        .collect()
+}
+
+#[derive(Default)]
+struct Stack {
+    revisions: Vec<Revision>,
+    live: Vec<Live>,
+}
+
+impl Stack {
+    fn change(&mut self, kind: RevisionKind, left: Vec<Live>, outcome: RevisionOutcome) {
+        self.revisions = history::settle(&self.revisions, &self.live, || false);
+        self.revisions.push(Revision {
+            number: history::next_number(&self.revisions),
+            kind,
+            changed: vec!["web".into()],
+            ..Revision::default()
+        });
+        self.live = left;
+        if outcome != Applying {
+            history::finish(&mut self.revisions, outcome, &self.live);
+        }
+    }
+
+    fn deploy(&mut self, image: &str, outcome: RevisionOutcome) {
+        self.change(RevisionKind::Deploy, vec![web(image, 1)], outcome);
+    }
+
+    fn rollback(&self, to: Option<u64>) -> Result<history::Target, String> {
+        history::rollback(
+            &history::settle(&self.revisions, &self.live, || false),
+            &self.live,
+            to,
+        )
+    }
+}
+
+#[test]
+fn a_rollback_reaches_the_last_good_revision_after_any_failures() {
+    let mut stack = Stack::default();
+    stack.deploy("old", Succeeded);
+    stack.deploy("good", Succeeded);
+    for attempt in 0..50 {
+        stack.deploy(&format!("bad{attempt}"), [Failed, Applying][attempt % 2]);
+        let target = stack.rollback(None).unwrap();
+        assert_eq!(
+            written(&restore::rollback(&stack.live, &target.services, true)),
+            ["web=good"]
+        );
+        let settled = history::settle(&stack.revisions, &stack.live, || false);
+        assert_eq!(history::fallback(&settled, &stack.live).number, Some(2));
+        assert!(stack.revisions.len() <= 21);
+    }
+    assert_eq!(stack.rollback(Some(1)).unwrap().number, Some(1));
+    assert!(
+        stack
+            .rollback(Some(51))
+            .unwrap_err()
+            .ends_with("choose one of 2, 1")
+    );
+    stack.change(RevisionKind::Rollback, vec![web("good", 1)], Succeeded);
+    assert!(stack.rollback(None).unwrap_err().contains("rolled back already"));
+}
+
+#[test]
+fn only_five_good_revisions_keep_their_services() {
+    let mut stack = Stack::default();
+    for number in 1..=30 {
+        stack.deploy(&format!("v{number}"), [Succeeded, Returned][number % 2]);
+    }
+    let restorable = stack.revisions.iter().filter(|it| !it.services.is_empty());
+    assert_eq!(
+        restorable.map(|it| it.number).collect::<Vec<_>>(),
+        [22, 24, 26, 28, 30]
+    );
+    assert_eq!(stack.revisions.len(), 9);
+}
+
+#[test]
+fn scaling_is_no_revision_and_survives_a_rollback() {
+    let mut stack = Stack::default();
+    stack.deploy("one", Succeeded);
+    stack.deploy("two", Succeeded);
+    stack.live = vec![web("two", 5)];
+    assert_eq!(
+        history::settle(&stack.revisions, &stack.live, || false),
+        stack.revisions
+    );
+    assert_eq!(stack.rollback(None).unwrap().services, versions(&[web("one", 5)]));
+    assert_eq!(
+        history::fallback(&stack.revisions, &stack.live).services,
+        versions(&stack.live)
+    );
+}
+
+#[test]
+fn the_change_of_another_client_is_recorded_and_is_good_unless_it_has_paused() {
+    for (state, outcome, fallback) in [("completed", Succeeded, "fix"), ("paused", Failed, "one")] {
+        let mut stack = Stack::default();
+        stack.deploy("one", Succeeded);
+        stack.live = vec![web("fix", 1)];
+        stack.live[0].service.update_status = from_value(json!({"State": state})).unwrap();
+        let settled = history::settle(&stack.revisions, &stack.live, || false);
+        assert_eq!(
+            (settled[1].kind, settled[1].outcome),
+            (RevisionKind::Found, outcome)
+        );
+        assert_eq!(
+            history::fallback(&settled, &stack.live).services,
+            versions(&[web(fallback, 1)])
+        );
+    }
+}
+
+#[test]
+fn a_failed_revision_that_has_recovered_is_good() {
+    let mut stack = Stack::default();
+    stack.deploy("slow", Failed);
+    for (is_steady, fallback) in [(false, None), (true, Some(2))] {
+        let settled = history::settle(&stack.revisions, &stack.live, || is_steady);
+        assert_eq!(history::fallback(&settled, &stack.live).number, fallback);
+    }
+}
+
+#[test]
+fn a_moved_tag_returns_by_its_digest() {
+    let resolved = |name: &str, digest: &str| Live {
+        image: Some(Arc::new(ServiceImage::Resolved(ResolvedImage {
+            digest: digest.into(),
+            ..ResolvedImage::default()
+        }))),
+        ..web(name, 1)
+    };
+    let target = versions(&[resolved("app:1", "sha256:a")]);
+    let plan = |live: Live| written(&restore::rollback(&[live], &target, true));
+    assert_eq!(plan(resolved("app:1", "sha256:b")), ["web=app:1@sha256:a"]);
+    assert_eq!(plan(resolved("app:2", "sha256:c")), ["web=app:1@sha256:a"]);
+    assert_eq!(plan(resolved("app:1", "sha256:a")), [""; 0]);
+    assert_eq!(plan(web("app:1@sha256:a", 1)), [""; 0]);
+}
+
+#[test]
+fn a_return_runs_no_job_and_gives_no_old_image_newer_data() {
+    let target = versions(&[web("one", 1), db("one", "v"), job("one")]);
+    let scope = ["web", "db", "job", "added"].map(String::from).into();
+    let after = |db: Live, state: &str| {
+        let added = service("added", "two", json!({"Global": {}}), json!([]));
+        let live = [web("two", 1), db, job("two"), added];
+        let task = |now: &Live| {
+            let task = json!({"ServiceID": now.service.id, "Spec": now.service.spec.task_template, "Status": {"State": state}});
+            from_value::<Task>(task).unwrap()
+        };
+        let failure = Failure {
+            scope: &scope,
+            tasks: &live.iter().map(task).collect::<Vec<_>>(),
+            records: &[],
+        };
+        let plan = restore::after_failure(&live, &target, &failure);
+        assert_eq!(plan.removed, [&live[3].service]);
+        let mut written = written(&plan);
+        written.sort();
+        (
+            written.join(" "),
+            text(&plan.held.into_iter().collect()),
+            text(&plan.findings.notes),
+        )
+    };
+    let has_run = "job: this job has run, and its changes to data remain";
+    let is_stopped = "job: this job has not run, and is stopped until the next deploy";
+    for (db, state, expected) in [
+        (db("two", "v"), "rejected", ("db=one web=one", "", is_stopped)),
+        (
+            db("two", "v"),
+            "failed",
+            ("web=one", "db: its new image has run on its data", has_run),
+        ),
+        (
+            db("one", "w"),
+            "rejected",
+            ("web=one", "db: its volumes have changed", is_stopped),
+        ),
+    ] {
+        let (written, held, notes) = after(db, state);
+        assert_eq!((&*written, &*held, &*notes), expected);
+    }
+}
