@@ -184,9 +184,13 @@ pub(crate) fn advance(
         }
         let mut new = task::new(service, slot.number, slot.node.clone(), scene.wall(), scene.ids);
         // A replica that had no node, and still has none, would hold its lane and keep the running ones outdated.
-        new.by_update = !(is_unplaced(slot)
-            && slots.iter().any(Slot::is_running)
-            && !fit::anywhere(scene.draft.state(), &new));
+        let state = scene.draft.state();
+        let has_node = || match state.node(&slot.node) {
+            Some(own) => own.is_schedulable(),
+            None => fit::anywhere(state, &new),
+        };
+        let is_left_out = is_unplaced(slot) && slots.iter().any(Slot::is_running) && !has_node();
+        new.by_update = !is_left_out;
         replacement::request(scene.draft, slot, new, StopReason::Updated);
     }
     progress.wake_at
@@ -352,7 +356,8 @@ fn look(scene: &Scene<'_, '_>, service: &Service, slot: &Slot) -> Look {
 
 fn is_unplaced(slot: &Slot) -> bool {
     let mut wanted = slot.wanted().peekable();
-    wanted.peek().is_some() && wanted.all(|task| task.node_id.is_empty() && !task.status.err.is_empty())
+    let has_no_node = |task: &Task| task.node_id.is_empty() || (task.slot == 0 && !task::is_assigned(task));
+    wanted.peek().is_some() && wanted.all(|task| has_no_node(task) && !task.status.err.is_empty())
 }
 
 fn is_on_closed_node(state: &State, slot: &Slot) -> bool {
