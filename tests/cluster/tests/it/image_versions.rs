@@ -277,6 +277,7 @@ fn spare_copies_of_both_versions_follow_the_nodes() {
         });
     };
     await_copies(&c.hosts[0]);
+    has(&c.hosts[0].docker_err(&["rmi", &old]), "kept for a service");
 
     c.hosts[1].crash();
     let mut added = c.world.host();

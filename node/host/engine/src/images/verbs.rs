@@ -3,7 +3,7 @@
 use super::filters::{by_reference, excluded};
 use super::manifests::target;
 use super::{ImagesService, error, find_for};
-use crate::error::{Result, invalid};
+use crate::error::{Result, conflict, invalid};
 use crate::metrics::METRICS;
 use crate::state::View;
 use async_trait::async_trait;
@@ -300,6 +300,13 @@ impl api::Images for ImagesService {
 
     async fn remove(&self, name: &str, options: RemoveImage) -> Result<Vec<ImageDeleteItem>> {
         let image = self.find(name)?;
+        // A spare copy looks like a leftover, and no registry could supply it again.
+        let is_nameless = image.repo_tags.is_empty() && image.repo_digests.is_empty();
+        if is_nameless && !options.force && self.needed_by_services().await.contains(&image.id) {
+            return Err(conflict(format!(
+                "conflict: unable to delete {name} (must be forced) - image is kept for a service"
+            )));
+        }
         let images = self.removable_with(&image);
         let (force, in_use) = (options.force, self.in_use());
         let remove = async {
