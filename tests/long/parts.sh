@@ -293,7 +293,9 @@ part_invariants() {
 
 # Checks the same invariants under faults and impossible updates, and that each replica then runs or names a remedy. Shows that
 # planted bugs are noticed (SHOAL_SEEDS=2000, SHOAL_FIRST_SEED).
-part_remedies() { SHOAL_SEEDS=${SHOAL_SEEDS:-2000} profile=simulation cargo_test tests/sim plane::{remedies,bad_versions}; }
+part_remedies() {
+  SHOAL_SEEDS=${SHOAL_SEEDS:-2000} profile=simulation cargo_test tests/sim plane::remedies plane::bad_versions
+}
 
 # Runs the conformance tests on the reference engine (SHOAL_TESTS='FILTER...'; SHOAL_RECORD=1 records the stories).
 part_reference() {
