@@ -8,6 +8,7 @@ use super::pair::{is_serving, predecessor};
 use crate::constraint;
 use crate::orchestrator::depends::{has_hold_status, is_any_unfinished};
 use crate::orchestrator::{global, is_dirty, replica_tasks, update};
+use crate::scheduler::fit;
 use crate::status::text::{self, never_ran};
 use crate::task::{by_age, ended_by_itself, is_on_lost_node, is_over, is_wanted, version_of, was_stopped};
 use shoal_node_core_host::taskstep::STARTED;
@@ -233,6 +234,16 @@ pub(crate) fn is_returning(state: &State, service: &Service, task: &Task) -> boo
         && task.meta.version > service.meta.version
         // A version that keeps crashing must not postpone its fix.
         && ((task.status.err.is_empty() && task.restarts == 0) || follows_interruption())
+        && !fits_only_updated(state, service, task)
+}
+
+/// Whether no node takes `task`, but one would with the service's version.
+fn fits_only_updated(state: &State, service: &Service, task: &Task) -> bool {
+    let updated = || Task {
+        spec: service.spec.task_template.clone().into(),
+        ..task.clone()
+    };
+    task.status.state == TaskState::Pending && fit::nowhere(state, task) && fit::anywhere(state, &updated())
 }
 
 /// The task that serves the replica or is about to, or else the one that a stop has ended.

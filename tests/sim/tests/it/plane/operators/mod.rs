@@ -291,7 +291,15 @@ impl Model {
             )
         });
         let standbys = state.standbys().iter().map(|record| format!("  {record:?}\n"));
-        records.chain(tasks).chain(moves).chain(standbys).collect()
+        let services = state.services().iter();
+        let updates =
+            services.filter_map(|it| Some(format!("  {} {:?}\n", it.spec.name, it.update_status.as_ref()?)));
+        records
+            .chain(updates)
+            .chain(tasks)
+            .chain(moves)
+            .chain(standbys)
+            .collect()
     }
 }
 
@@ -411,6 +419,12 @@ fn a_renamed_service_keeps_its_backups_and_stays_off_a_restore() {
     {
         outcome.unwrap_or_else(|story| panic!("{story}"));
     }
+}
+
+#[test]
+fn an_earlier_version_that_fits_nowhere_does_not_postpone_its_fix() {
+    let (file, steps) = generate(&mut Dice::new(310));
+    play(310, &file, &steps).unwrap_or_else(|story| panic!("{story}"));
 }
 
 #[test]
