@@ -109,7 +109,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("stack diff", &["stack diff", "stack diff --exit-code -c compose.yaml shop", "stack diff shop db"]),
     ("stack ps", &["stack ps --filter desired-state=running shop"]),
     ("stack logs", &["stack logs -f --tail 20 shop", "stack logs shop web worker"]),
-    ("stack history", &["stack history shop"]),
+    ("stack history", &["stack history shop", "stack history --diff shop"]),
     ("stack rollback", &["stack rollback shop", "stack rollback --to 7 shop"]),
     ("stack stop", &["stack stop shop"]),
     ("stack start", &["stack start shop"]),

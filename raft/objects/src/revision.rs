@@ -5,7 +5,7 @@ use crate::meta::Meta;
 use crate::service::ServiceSpec;
 use crate::service_image::ServiceImage;
 use serde::{Deserialize, Serialize};
-use shoal_api_types::swarm::{RevisionKind, RevisionOutcome};
+use shoal_api_types::swarm::{Differences, RevisionKind, RevisionOutcome};
 use std::fmt;
 use std::sync::Arc;
 
@@ -24,6 +24,7 @@ pub struct Revision {
     pub restored: Option<u64>,
     pub changed: Vec<String>,
     pub failed: Vec<String>,
+    pub differences: Differences,
     pub notes: Vec<String>,
     /// While it is applied, the services to go back to; afterwards those that it left. Only the newest revision and the good
     /// ones keep them.

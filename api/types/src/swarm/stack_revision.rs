@@ -84,11 +84,15 @@ pub enum RevisionOutcome {
 pub struct StackHistory {
     /// Oldest first.
     pub revisions: Vec<StackRevision>,
+    /// The good revision that the services have. None during a change, after a failure that stayed, and with any `Drift`.
+    pub serving: Option<u64>,
+    /// The services that other commands have changed since the newest revision.
+    pub drift: Vec<String>,
     /// Those of the last deploy's [`StackChange`].
     pub notes: Vec<String>,
 }
 
-/// It has names only: no spec, no error text and no log.
+/// It has no spec, no error text and no log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StackRevision {
@@ -103,6 +107,26 @@ pub struct StackRevision {
     /// The services that it wrote or removed.
     pub changed: Vec<String>,
     pub failed: Vec<String>,
+    pub differences: Differences,
+}
+
+/// What a revision set out to change, without any value that a viewer may not read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Differences {
+    pub listed: Vec<Difference>,
+    /// How many more there were.
+    pub omitted: u64,
+}
+
+/// A line of `shoal stack diff`. A created or removed service has only the field `Service`, with its image.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Difference {
+    pub service: String,
+    pub field: String,
+    pub old: String,
+    pub new: String,
 }
 
 /// Response of `GET /shoal/stacks/{stack}/progress`.

@@ -110,7 +110,10 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[],
             about: "List the revisions of a stack, with their authors and outcomes",
             args: |c| {
-                stack_arg(Listing::unfiltered_args(c)).mut_arg("quiet", |arg| arg.help("Print numbers only"))
+                let diff = switch("diff", "Print the settings that each revision changed");
+                stack_arg(Listing::unfiltered_args(c))
+                    .mut_arg("quiet", |arg| arg.help("Print numbers only"))
+                    .arg(diff.conflicts_with_all(["format", "quiet"]))
             },
             run: |s, m| Box::pin(revisions::history(s, m)),
         },

@@ -1,6 +1,6 @@
 //! The revisions that the leader stores: `stack history`, and sending and following a new one.
 
-use super::console::Console;
+use super::console::{Console, painted};
 use super::lock::Lock;
 use super::{api, args, project};
 use crate::format::{Column, Listing, ago};
@@ -13,7 +13,7 @@ use shoal_api_client::{Error, query};
 use shoal_api_types::go::percent_encode;
 use shoal_api_types::swarm::{
     RevisionKind, RevisionOutcome, STACK_CHANGE_BYTES_MAX, StackChange, StackChangeResponse, StackHistory,
-    StackOutput, StackProgress, StackRevision,
+    StackOutput, StackProgress, StackRevision, Tone,
 };
 use shoal_node_core_compose::listed;
 use shoal_node_stacks::Host;
@@ -124,6 +124,11 @@ pub async fn history(s: &Session, m: &ArgMatches) -> Result<u8> {
         api::services(s, &stack).await?;
         eprintln!("note: stack {stack} has no revisions yet: the next `shoal stack deploy` stores the first");
     }
+    if on(m, "diff") {
+        let blocks: Vec<String> = revisions.iter().map(with_differences).collect();
+        print!("{}", blocks.join("\n"));
+        return Ok(0);
+    }
     let row = |revision: &StackRevision| {
         let names = revision.changed.iter().map(String::as_str);
         json!({
@@ -148,6 +153,23 @@ pub async fn history(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("CHANGED", "Changed"),
     ];
     Listing::show(m, &columns, "Revision", revisions.iter().map(row).collect())
+}
+
+fn with_differences(revision: &StackRevision) -> String {
+    let (all, outcome) = (&revision.differences, json!(revision.outcome));
+    let (number, outcome) = (revision.number, outcome.as_str().unwrap_or_default());
+    let mut text = format!("Revision {number} ({outcome}): {}\n", describe(revision));
+    for lines in all.listed.chunk_by(|a, b| a.service == b.service) {
+        text += &painted(&Tone::Changed.line(format!("  {}", lines[0].service)));
+        text.push('\n');
+        for line in lines {
+            text += &format!("    {}: {} -> {}\n", line.field, line.old, line.new);
+        }
+    }
+    if all.omitted > 0 {
+        text += &format!("  and {} more differences\n", all.omitted);
+    }
+    text
 }
 
 fn describe(revision: &StackRevision) -> String {

@@ -5,7 +5,7 @@ use anyhow::Result;
 use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use shoal_api_client::Client;
-use shoal_api_types::swarm::{OutputLine, RevisionOutcome, Tone};
+use shoal_api_types::swarm::{Differences, OutputLine, RevisionOutcome, Tone};
 use shoal_node_core_compose::Live;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,6 +38,8 @@ pub struct Checkpoint {
     /// The services to write, each with the version that it had before; 0 for a new one.
     pub(crate) planned: BTreeMap<String, u64>,
     pub(crate) pruned: BTreeSet<String>,
+    /// Of those services, as they were first planned.
+    pub differences: Differences,
     pub(crate) renews_certificate: bool,
     /// Once all is written: the services to wait for.
     pub(crate) awaited: Option<Vec<Awaited>>,

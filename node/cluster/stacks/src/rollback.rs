@@ -9,7 +9,7 @@ use shoal_api_types::access::Role;
 use shoal_api_types::swarm::{PlannedRequest, RevisionOutcome, Service, Tone, VolumePlan, VolumePlanRequest};
 use shoal_node_core_compose::history::Target;
 use shoal_node_core_compose::restore::{self as decide, Restoration};
-use shoal_node_core_compose::{Live, confirmed, volumes, waves};
+use shoal_node_core_compose::{Live, confirmed, differences, volumes, waves};
 
 pub struct Rollback<'a> {
     pub target: &'a Target,
@@ -127,6 +127,10 @@ impl Applier<'_> {
         let started = to_start(&live, &plan);
         // A job that an earlier attempt has written must not run twice.
         plan.writes.retain(|write| {
+            if !checkpoint.planned.contains_key(&write.spec.name) {
+                let old = write.deployed.map(|old| &old.spec);
+                differences::add(&mut checkpoint.differences, old, Some(&write.spec));
+            }
             let version = write.deployed.map_or(0, |old| old.meta.version.index);
             let before = *checkpoint
                 .planned

@@ -10,7 +10,9 @@ use serde_json::json;
 use shoal_api_types::labels::HTTP_TLS;
 use shoal_api_types::swarm::{PlannedRequest, Service, Task};
 use shoal_node_core_compose::progress::deploy_label;
-use shoal_node_core_compose::{Action, Cluster, ContentKind, Plan, Stack, Step, jobs, plan, removal, undo};
+use shoal_node_core_compose::{
+    Action, Cluster, ContentKind, Plan, Stack, Step, differences, jobs, plan, removal, undo,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default, Serialize, Deserialize)]
@@ -116,7 +118,7 @@ impl Applier<'_> {
     ) -> Result<Vec<Awaited>> {
         let (cluster, tasks) = self.read().await?;
         let mut plan = plan(&deploy.stack, &cluster, &tasks, deploy.prune);
-        if record_plan(&mut plan, checkpoint) {
+        if record_plan(&mut plan, &cluster, checkpoint) {
             self.host.save(checkpoint).await;
         }
         let mut pruned = plan.pruned.clone();
@@ -208,9 +210,12 @@ impl Applier<'_> {
 
 /// Adds the plan's writes to the checkpoint, and returns whether any is new. A service that an earlier attempt has written is not
 /// tried again, even if it has failed since.
-fn record_plan(plan: &mut Plan<'_>, checkpoint: &mut Checkpoint) -> bool {
+fn record_plan(plan: &mut Plan<'_>, cluster: &Cluster, checkpoint: &mut Checkpoint) -> bool {
     let known = checkpoint.planned.len() + checkpoint.pruned.len();
     for step in plan.steps.iter_mut().filter(|step| step.action != Action::Keep) {
+        if !checkpoint.planned.contains_key(&step.spec.name) {
+            differences::add_step(&mut checkpoint.differences, step, cluster);
+        }
         let version = step.deployed.map_or(0, |old| old.meta.version.index);
         let before = *checkpoint
             .planned
@@ -223,9 +228,11 @@ fn record_plan(plan: &mut Plan<'_>, checkpoint: &mut Checkpoint) -> bool {
             (step.action, step.spec) = (Action::Keep, written.spec.clone());
         }
     }
-    checkpoint
-        .pruned
-        .extend(plan.pruned.iter().map(|old| old.spec.name.clone()));
+    for old in &plan.pruned {
+        if checkpoint.pruned.insert(old.spec.name.clone()) {
+            differences::add(&mut checkpoint.differences, Some(&old.spec), None);
+        }
+    }
     checkpoint.planned.len() + checkpoint.pruned.len() > known
 }
 

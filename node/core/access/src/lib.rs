@@ -33,5 +33,5 @@ pub use rule::{Check, Match, Reply, Rule, Server, classify};
 pub use stacks::{STACK_LABEL, is_limited, stack_of};
 pub use subject::Subject;
 pub use table::RULES;
-pub use view::{Sight, View};
+pub use view::{Sight, View, as_viewers_see};
 pub use volumes::{check_removal, has_data};

@@ -3,6 +3,7 @@
 use crate::admit::{Verdict, refuse_if};
 use crate::redact::{HIDDEN, Hide, Shape, redact_message, redact_processes};
 use crate::rule::{Check, Reply, Rule};
+use crate::shapes::SERVICE_SPEC;
 use crate::stacks::{covers, is_limited, possible_stacks, stack_of};
 use crate::subject::Subject;
 use serde_json::Value;
@@ -10,8 +11,15 @@ use serde_json::value::RawValue;
 use shoal_api_types::Filters;
 use shoal_api_types::access::{Grant, Role};
 use shoal_api_types::event::{EventMessage, WITH_STACK};
-use shoal_api_types::swarm::VolumeRecord;
+use shoal_api_types::swarm::{ServiceSpec, VolumeRecord};
 use std::collections::BTreeSet;
+
+/// For what is derived from a spec once, and then shown to every role.
+pub fn as_viewers_see(spec: &ServiceSpec) -> ServiceSpec {
+    let mut shown = serde_json::json!(spec);
+    SERVICE_SPEC.redact(&mut shown, Hide::Values);
+    serde_json::from_value(shown).unwrap_or_default()
+}
 
 /// For a user who is not an admin.
 #[derive(Clone, Copy)]

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 pub(crate) const TEMPLATE: &str = "TaskTemplate.";
 pub(crate) const PORTS: &str = "EndpointSpec.Ports.";
+pub(crate) const NONE: &str = "(none)";
+const HIDDEN: &str = "(hidden)";
 const CONTAINER: &str = "TaskTemplate.ContainerSpec.";
 const DURATIONS: [&str; 6] = ["Delay", "Interval", "Monitor", "Period", "Timeout", "Window"];
 /// Parts of names whose values stay out of terminals and CI logs.
@@ -152,7 +154,37 @@ fn flatten(path: String, value: Json, all: &mut BTreeMap<String, Json>) {
     }
 }
 
+/// Shortens an image's id.
+pub(crate) fn plain(text: &str) -> String {
+    match text.starts_with("sha256:") {
+        true => format!("{text:.19}"),
+        false => text.into(),
+    }
+}
+
 impl Change {
+    pub(crate) fn name(&self) -> String {
+        match self.field.strip_prefix(CONTAINER) {
+            Some(label) if label.starts_with("Labels.") => format!("Container{label}"),
+            Some(name) => name.into(),
+            None => [TEMPLATE, "EndpointSpec.", "Mode.Replicated."]
+                .iter()
+                .find_map(|prefix| self.field.strip_prefix(prefix))
+                .unwrap_or(&self.field)
+                .into(),
+        }
+    }
+
+    /// The old and the new value, each hidden unless the [`fields`] of the reader's copy of that spec have it.
+    pub(crate) fn values_in(&self, [old, new]: &[BTreeMap<String, Json>; 2]) -> [String; 2] {
+        [(&self.old, old), (&self.new, new)].map(|(value, visible)| {
+            match value.is_null() || visible.get(&self.field) == Some(value) {
+                true => self.show(value),
+                false => HIDDEN.into(),
+            }
+        })
+    }
+
     fn show(&self, value: &Json) -> String {
         let name = self.field.to_lowercase();
         let is_free_text = [".env.", "labels.", ".options.", ".args", ".command", ".test"]
@@ -164,9 +196,9 @@ impl Change {
                 .iter()
                 .any(|word| text.to_lowercase().contains(word));
         match value.as_u64() {
-            _ if value.is_null() => "(none)".into(),
+            _ if value.is_null() => NONE.into(),
             _ if is_free_text && (has_login || SENSITIVE.iter().any(|word| name.contains(word))) => {
-                "(hidden)".into()
+                HIDDEN.into()
             }
             Some(n) if name.ends_with("bytes") => sizes::binary_size(n as f64),
             Some(n) if name.ends_with("nanocpus") => format!("{} CPUs", n as f64 / 1e9),
@@ -174,8 +206,7 @@ impl Change {
                 durations::format(Duration::from_nanos(n))
             }
             _ => match value.as_str() {
-                Some(id) if id.starts_with("sha256:") => format!("{id:.19}"),
-                Some(plain) if !plain.is_empty() && !plain.contains(char::is_control) => plain.into(),
+                Some(word) if !word.is_empty() && !word.contains(char::is_control) => plain(word),
                 _ => text,
             },
         }
@@ -184,14 +215,7 @@ impl Change {
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = match self.field.strip_prefix(CONTAINER) {
-            Some(label) if label.starts_with("Labels.") => &format!("Container{label}"),
-            Some(name) => name,
-            None => [TEMPLATE, "EndpointSpec.", "Mode.Replicated."]
-                .iter()
-                .find_map(|prefix| self.field.strip_prefix(prefix))
-                .unwrap_or(&self.field),
-        };
+        let name = self.name();
         write!(f, "{name}: {} -> {}", self.show(&self.old), self.show(&self.new))
     }
 }

@@ -3,8 +3,8 @@
 //! Each function takes the revisions of one stack, oldest first. A revision is good if it succeeded and still has its services.
 
 use crate::version::{Live, find, has_same_containers, is_same};
-use crate::{Finding, revision};
-use shoal_api_types::swarm::{RevisionKind, RevisionOutcome, Service};
+use crate::{Finding, differences, revision};
+use shoal_api_types::swarm::{Differences, RevisionKind, RevisionOutcome, Service};
 use shoal_raft_objects::{Revision, ServiceVersion, codec};
 
 /// Each good one keeps its images, files and secrets from being deleted.
@@ -40,18 +40,7 @@ pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> boo
         return revisions;
     }
     let known = revisions.last().map_or(&[][..], |newest| &newest.services);
-    // Scaling, restarts and moves make no revision.
-    let has_drifted = |now: &&Live| {
-        find(known, now.name()).is_none_or(|old| {
-            old.spec.labels.get(revision::LABEL) != now.service.spec.labels.get(revision::LABEL)
-                || !has_same_containers(old, &now.version())
-        })
-    };
-    let drifted: Vec<&Live> = live.iter().filter(has_drifted).collect();
-    let names = known.iter().map(|old| old.spec.name.as_str());
-    let removed = names.filter(|name| live.iter().all(|now| now.name() != *name));
-    let changed = drifted.iter().map(|now| now.name()).chain(removed);
-    let changed: Vec<String> = changed.map(str::to_owned).collect();
+    let changed = changed_since(known, live);
     // What has failed may work by now, as when a node has returned.
     let has_failed = revisions
         .last()
@@ -61,12 +50,18 @@ pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> boo
     }
     // The rest of a failed revision does not become good because another service was changed.
     let after_failure = revisions.last().is_some_and(|newest| !serves_good(newest));
-    let is_suspect = |now: &&Live| now.is_unproven() && (after_failure || has_drifted(now));
+    let is_suspect = |now: &&Live| now.is_unproven() && (after_failure || has_drifted(known, now));
     let failed: Vec<String> = live
         .iter()
         .filter(is_suspect)
         .map(|now| now.name().into())
         .collect();
+    let mut made = Differences::default();
+    for name in changed.iter().filter(|_| !known.is_empty()) {
+        let now = live.iter().find(|now| now.name() == name);
+        let old = find(known, name).map(|old| &old.spec);
+        differences::add(&mut made, old, now.map(|now| &now.service.spec));
+    }
     revisions.push(Revision {
         number: next_number(&revisions),
         kind: RevisionKind::Found,
@@ -76,10 +71,44 @@ pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> boo
         },
         changed,
         failed,
+        differences: made,
         services: snapshot(live),
         ..Revision::default()
     });
     revisions
+}
+
+/// Scaling, restarts and moves make no revision.
+fn has_drifted(known: &[ServiceVersion], now: &Live) -> bool {
+    find(known, now.name()).is_none_or(|old| {
+        old.spec.labels.get(revision::LABEL) != now.service.spec.labels.get(revision::LABEL)
+            || !has_same_containers(old, &now.version())
+    })
+}
+
+fn changed_since(known: &[ServiceVersion], live: &[Live]) -> Vec<String> {
+    let drifted = live.iter().filter(|now| has_drifted(known, now)).map(Live::name);
+    let names = known.iter().map(|old| old.spec.name.as_str());
+    let removed = names.filter(|name| live.iter().all(|now| now.name() != *name));
+    drifted.chain(removed).map(str::to_owned).collect()
+}
+
+/// The services that other clients have changed since the newest revision ended. This and [`serving`] take the listed revisions.
+pub fn drift(revisions: &[Revision], live: &[Live]) -> Vec<String> {
+    let ended = revisions
+        .last()
+        .filter(|newest| newest.outcome != RevisionOutcome::Applying);
+    ended.map_or_else(Vec::new, |newest| changed_since(&newest.services, live))
+}
+
+/// The good revision that the services have, if there is one.
+pub fn serving(revisions: &[Revision], live: &[Live]) -> Option<u64> {
+    let newest = revisions.last().filter(|newest| serves_good(newest))?;
+    let number = match newest.outcome {
+        RevisionOutcome::Returned => newest.restored,
+        _ => Some(newest.number),
+    };
+    number.filter(|_| drift(revisions, live).is_empty())
 }
 
 pub fn next_number(revisions: &[Revision]) -> u64 {

@@ -2,7 +2,7 @@
 //!
 //! [`Document`] is the output of `docker compose config`. [`translate()`] turns it into a [`Stack`], [`plan()`] compares that with
 //! a [`Cluster`], [`fit`] predicts the scheduler, [`progress`] judges the rollout. [`history`] chooses the revision to return to,
-//! [`restore`] the services that return, and [`undo`] keeps what protects their data.
+//! [`restore`] the services that return, and [`undo`] keeps what protects their data. [`differences`] records what each changed.
 //! [`volumes`] asks the leader where the data is. [`selection`] limits a deploy to named services, [`one_off`] derives the
 //! service of `stack run`, and [`removal`] decides what is removed, and when.
 //!
@@ -11,6 +11,7 @@
 mod cluster;
 mod conflicts;
 pub mod diff;
+pub mod differences;
 mod document;
 pub mod fit;
 pub mod history;

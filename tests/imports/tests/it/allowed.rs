@@ -559,6 +559,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-core-compose",
         &[
             "api-types",
+            "node-core-access",
             "node-core-schedule",
             "node-core-cluster",
             "node-core-host",

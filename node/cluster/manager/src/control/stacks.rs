@@ -9,9 +9,10 @@ use shoal_api_types::swarm::{
     RevisionKind, RevisionOutcome, StackChange, StackChangeResponse, StackHistory, StackProgress,
     StackRevision,
 };
+use shoal_node_core_compose::{differences, history};
 use shoal_node_stacks::Checkpoint;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::FeatureLevel;
+use shoal_raft_objects::{FeatureLevel, NetworkId};
 
 #[async_trait]
 impl Stacks for Control {
@@ -22,8 +23,8 @@ impl Stacks for Control {
                 "storing revisions while a manager runs an earlier release",
             ));
         }
-        let mut revisions = store::revisions(&state, stack);
-        if store::live(&state, stack).is_empty() {
+        let (mut revisions, live) = (store::revisions(&state, stack), store::live(&state, stack));
+        if live.is_empty() {
             revisions.retain(|revision| revision.outcome == RevisionOutcome::Applying);
         }
         let last_deploy = revisions
@@ -33,6 +34,14 @@ impl Stacks for Control {
             .map(|revision| revision.notes.clone())
             .unwrap_or_default();
         revisions.retain(|revision| revision.outcome != RevisionOutcome::Unchanged);
+        let serving = history::serving(&revisions, &live);
+        let drift = history::drift(&revisions, &live);
+        for revision in &mut revisions {
+            differences::name_networks(&mut revision.differences, |id| {
+                let network = state.network(&NetworkId::new(id)).filter(|it| !it.is_deleted());
+                network.map(|it| it.spec.annotations.name.clone())
+            });
+        }
         let revisions = revisions.into_iter().map(|revision| StackRevision {
             number: revision.number,
             kind: revision.kind,
@@ -43,9 +52,12 @@ impl Stacks for Control {
             restored: revision.restored,
             changed: revision.changed,
             failed: revision.failed,
+            differences: revision.differences,
         });
         Ok(StackHistory {
             revisions: revisions.collect(),
+            serving,
+            drift,
             notes,
         })
     }

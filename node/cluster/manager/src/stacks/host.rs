@@ -75,13 +75,14 @@ impl Host for Leader {
 
     fn save(&self, checkpoint: &Checkpoint) -> LocalBoxFuture<'_, ()> {
         let text = serde_json::to_string(checkpoint).unwrap_or_default();
-        let changed = checkpoint.changed();
+        let (changed, differences) = (checkpoint.changed(), checkpoint.differences.clone());
         Box::pin(async move {
             let Some(id) = &self.revision else { return };
             let with_checkpoint = |_: &State, revision: &Revision| {
                 vec![store::update(Revision {
                     checkpoint: Concealed(text.clone()),
                     changed: changed.clone(),
+                    differences: differences.clone(),
                     ..revision.clone()
                 })]
             };

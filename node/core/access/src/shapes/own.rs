@@ -51,10 +51,17 @@ pub(crate) static EXPLANATION: Shape = Fields(&[
 ]);
 
 pub(crate) static STACK_HISTORY: Shape = Fields(&[
-    ("Notes", &Text),
+    ("Notes Drift", &Text),
     (
         "Revisions",
-        &Fields(&[("Kind Outcome CreatedAt Author Commit Changed Failed", &Text)]),
+        &Fields(&[
+            ("Kind Outcome CreatedAt Author Commit Changed Failed", &Text),
+            // They are stored without hidden values.
+            (
+                "Differences",
+                &Fields(&[("Listed", &Fields(&[("Service Field Old New", &Text)]))]),
+            ),
+        ]),
     ),
 ]);
 

@@ -71,7 +71,7 @@ static TASK_SPEC: Shape = Fields(&[
     ("LogDriver", &DRIVER),
 ]);
 
-static SERVICE_SPEC: Shape = Fields(&[
+pub(crate) static SERVICE_SPEC: Shape = Fields(&[
     ("Name", &Text),
     ("Labels", &LABELS),
     ("TaskTemplate", &TASK_SPEC),

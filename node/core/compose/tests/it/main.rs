@@ -1,5 +1,6 @@
 //! Projects in Compose's resolved form, on a cluster of the nodes `a` and `b`.
 
+mod differences;
 mod history;
 mod networks;
 mod placement;

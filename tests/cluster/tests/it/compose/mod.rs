@@ -7,6 +7,7 @@ mod example;
 mod faults;
 mod group_move;
 mod guard;
+mod history;
 mod https;
 mod networking;
 mod node_volumes;

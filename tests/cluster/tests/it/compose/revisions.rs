@@ -221,7 +221,10 @@ fn an_old_revision_returns(host: &Host) {
     assert_eq!(seen(), "token1-index1");
     let history = host.api("GET", "/shoal/stacks/app/revisions", None).text();
     assert!(
-        history.contains("app_web") && !history.contains("token"),
+        history.contains("app_web")
+            && !["token1", "token2", "token3"]
+                .iter()
+                .any(|it| history.contains(it)),
         "{history}"
     );
 

@@ -1,5 +1,7 @@
 // Starts, stops, restarts and removes one service or container, several of them, or a whole stack.
 import { useRef } from "preact/hooks";
+import { remove } from "../api/http";
+import { stackPath } from "../api/rollback";
 import { Callout, Text } from "../components/basics";
 import { type Action, Confirm } from "../components/Dialog";
 import type { IconName } from "../components/Icon";
@@ -84,6 +86,8 @@ function Lifecycle({ verb, subjects, skipped, stack, screen }: Props) {
   ];
 
   async function run() {
+    // This also ends a deploy that the leader is applying, which would create the services again.
+    if (removesStack) await remove(stackPath(removesStack, "revisions"));
     await applyToAll(subjects, verb, done);
     const warnings = removesStack ? await removeStackResources(removesStack) : [];
     const { path } = route.value;
@@ -120,7 +124,9 @@ function Lifecycle({ verb, subjects, skipped, stack, screen }: Props) {
             "A service then replaces its task, as its restart policy says."}
         </p>
       )}
-      {removesStack && <Callout tone="warn" title="The stack's secrets, configs and networks are deleted too." />}
+      {removesStack && (
+        <Callout tone="warn" title="The stack's secrets, configs, networks and history are deleted too." />
+      )}
       {skipped.length > 0 && (
         <p class="muted">
           <Text>{`Does not apply to ${nameList(names(skipped), NAMES_SHOWN)}.`}</Text>

@@ -448,3 +448,42 @@ export interface FileEntry {
   ModifiedAt: string;
   LinkTarget?: string;
 }
+
+export interface RevisionDifference {
+  Service: string;
+  Field: string;
+  Old: string;
+  New: string;
+}
+
+export interface StackRevision {
+  Number: number;
+  Kind: "deploy" | "rollback" | "found";
+  Outcome: string;
+  CreatedAt: string;
+  Author: string;
+  Commit: string;
+  Restored: number | null;
+  Changed: string[];
+  Failed: string[];
+  Differences: { Listed: RevisionDifference[]; Omitted: number };
+}
+
+export interface StackHistory {
+  /** Oldest first. */
+  Revisions: StackRevision[];
+  Serving: number | null;
+  Drift: string[];
+}
+
+export interface OutputLine {
+  Tone: string;
+  Text: string;
+}
+
+export interface StackProgress {
+  Output: ({ Line: OutputLine } | { Rows: OutputLine[] })[];
+  Cursor: string;
+  Rows: OutputLine[];
+  Result: { Ok: string } | { Err: string } | null;
+}

@@ -17,9 +17,10 @@ import { type Usage, usageBy } from "../model/history";
 import { href, to } from "../model/routes";
 import { subjectOf } from "../model/subjects";
 import { matcher, visible } from "../model/text";
-import { cluster, inSwarm, settled } from "../state/cluster";
+import { cluster, inSwarm, quorumLost, settled } from "../state/cluster";
 import { useHistory, useRecentHistory } from "../state/query";
 import { param } from "../state/router";
+import { Revisions } from "./stack/Revisions";
 
 type Row = StackView | Workload;
 
@@ -172,6 +173,7 @@ export function Stack({ name }: { name: string }) {
       <div class="card">
         <Workloads stacks={[stack]} history={history.data} />
       </div>
+      {stack.type === "Stack" && !quorumLost.value && <Revisions stack={name} />}
       <Charts query={history} />
     </Page>
   );
