@@ -158,6 +158,7 @@ part_stacks() {
   require_micromamba
   install_sshd
   use_postgres_image
+  use_postgres_18_image
   SHOAL_ROUNDS=${SHOAL_DEPLOYS:-12} SHOAL_TEST_BIN=${SHOAL_RELEASE:-$SHOAL_TEST_BIN} \
     cargo_test tests/cluster --ignored --test-threads=1 --skip=takeover --skip=recovery:: --skip=https:: compose::
   fetch_clients "$tools/clients"
@@ -198,6 +199,7 @@ part_data() {
 
 # Checks that sequences of deploys, drains, moves, restores, prunes and outages on three nodes lose no record, and that `shoal status`
 # reports a visitor's outages (SHOAL_SEQUENCES=40 from SHOAL_SEED=1; SHOAL_ACTIONS=20; SHOAL_SHRINK=20 runs for each failure).
+# A further 20 sequences of four steps consist mostly of deploys with bad versions, killed clients and killed leaders.
 part_sequences() { cargo_test tests/cluster --ignored sequences::long_; }
 
 # Checks that crash loops, failed jobs, lost nodes, full disks and a lost quorum reach a webhook within 30 s.
@@ -295,6 +297,12 @@ part_invariants() {
 # planted bugs are noticed (SHOAL_SEEDS=2000, SHOAL_FIRST_SEED).
 part_remedies() {
   SHOAL_SEEDS=${SHOAL_SEEDS:-2000} profile=simulation cargo_test tests/sim plane::remedies plane::bad_versions
+}
+
+# Checks that simulated deploys and rollbacks with bad versions, killed clients and killed leaders end with one whole revision
+# serving, or with a remedy that works. Shows that planted bugs are noticed (SHOAL_SEEDS=1000, SHOAL_FIRST_SEED).
+part_revisions() {
+  SHOAL_SEEDS=${SHOAL_SEEDS:-1000} profile=simulation cargo_test tests/sim --include-ignored plane::revisions
 }
 
 # Runs the conformance tests on the reference engine (SHOAL_TESTS='FILTER...'; SHOAL_RECORD=1 records the stories).

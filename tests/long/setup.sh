@@ -71,6 +71,12 @@ use_postgres_image() {
   export SHOAL_TEST_POSTGRES
 }
 
+use_postgres_18_image() {
+  require_micromamba
+  SHOAL_TEST_POSTGRES_18=$(postgres_image postgres-18)
+  export SHOAL_TEST_POSTGRES_18
+}
+
 install_reference() {
   local exports
   exports=$(tests/perf/prepare)

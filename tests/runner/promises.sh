@@ -13,7 +13,7 @@ promises=(
   # Data
   'tests/cluster data:: points::databases backup_jobs::faults compose::recovery:: rootless_nodes::data sequences::long_'
   'tests/cluster postgres_in_a_project_folder compose::verbs:: an_interrupted_deploy_is_finished no_cut_stream_succeeds only_its_approved_jobs'
-  'tests/sim plane::operators plane::moves'
+  'tests/sim plane::operators plane::moves plane::revisions'
   'node/drivers/archive clones_keep'
   'node/host/volumes a_power_cut'
 )
@@ -25,6 +25,7 @@ step_fixtures() {
   install_from_conda seaweedfs weed
   use_previous_release
   use_postgres_image
+  use_postgres_18_image
   SHOAL_TEST_DATABASES=$(postgres_image databases)
   export SHOAL_TEST_DATABASES
 }

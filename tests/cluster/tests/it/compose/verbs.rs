@@ -219,6 +219,7 @@ x-quick: &quick
 services:
   db:
     <<: *quick
+    image: shoal-test/postgres:latest
     healthcheck: {test: pg_isready -h 127.0.0.1, interval: 500ms, retries: 200}
     volumes: ["old:/var/lib/postgresql/data"]
   migrate:
@@ -233,17 +234,22 @@ services:
 volumes: {old: , new: }
 "#;
 
-/// The manual's commands for a major upgrade. There is one version to test with, so only the volume changes.
+/// The manual's commands for a major upgrade.
 #[test]
 #[ignore = "needs the PostgreSQL image: tests/run long stacks"]
-fn postgres_is_dumped_and_loaded_into_a_new_volume() {
+fn postgres_is_upgraded_to_a_new_major_version() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "shop", POSTGRES);
-    let image = std::env::var("SHOAL_TEST_POSTGRES").expect("SHOAL_TEST_POSTGRES");
-    p.host.docker_ok(&["load", "-i", &image]);
+    for variable in ["SHOAL_TEST_POSTGRES", "SHOAL_TEST_POSTGRES_18"] {
+        let image = std::env::var(variable).expect(variable);
+        p.host.docker_ok(&["load", "-i", &image]);
+    }
     p.expect(DEPLOY, 0, &[]);
     let sql = |query: &str| run_ok(p.command("run shop db psql -h db -Atc").arg(query));
     sql("INSERT INTO orders VALUES (0)");
+    let rows = || sql("SELECT count(*), md5(string_agg(o::text, ',' ORDER BY o)) FROM orders o");
+    let (before, version) = (rows(), || sql("SHOW server_version_num"));
+    assert!(before.starts_with("1001|") && !version().starts_with("18"));
 
     run_ok(&mut p.host.shoal_command(&["service", "stop", "shop_web"]));
     let dump = p.dir.join("dump.sql");
@@ -252,7 +258,12 @@ fn postgres_is_dumped_and_loaded_into_a_new_volume() {
         run_ok(&mut p.command("run shop db pg_dump -h db postgres")) + "\n",
     )
     .unwrap();
-    p.edit("compose.yaml", "old:/var", "new:/var");
+    p.edit("compose.yaml", "postgres:latest", "postgres-18:latest");
+    p.edit(
+        "compose.yaml",
+        "old:/var/lib/postgresql/data",
+        "new:/var/lib/postgresql",
+    );
     p.expect(&format!("{DEPLOY} shop db"), 1, &["--leave-data"]);
     let line = format!("{DEPLOY} --leave-data shop_old:/var/lib/postgresql/data shop db");
     assert_eq!(p.restarted_by(|| p.expect(&line, 0, &[])), ["shop_db"]);
@@ -264,5 +275,6 @@ fn postgres_is_dumped_and_loaded_into_a_new_volume() {
         &["COPY 1001"],
     );
     p.expect(DEPLOY, 0, &["shop_web: is stopped, starts"]);
-    assert_eq!(sql("SELECT count(*) FROM orders"), "1001");
+    assert_eq!(rows(), before);
+    assert!(version().starts_with("18"));
 }
