@@ -89,6 +89,10 @@ fn a_stack_is_recovered_from_a_directory_without_a_write_to_it() {
     let app = app(&c.hosts[1]);
     app.expect(DEPLOY, 0, &[]);
     app.await_log("page1 index1 start");
+    app.edit("page", "1", "2");
+    app.edit("site/index", "1", "2");
+    app.expect(DEPLOY, 0, &[]);
+    app.await_log("page2 index2 start start");
     backup(&c.hosts[0], "run", 0, &[]);
     backup(
         &c.hosts[0],
@@ -110,12 +114,16 @@ fn a_stack_is_recovered_from_a_directory_without_a_write_to_it() {
     backup(&manager, &recover, 0, &["already in a recovered swarm"]);
     await_waiting(&manager, "app_db");
     backup(&manager, "restore --all", 0, &[]);
-    eventually("the task has its image, files and data", LIMIT, || {
-        let logs = manager.docker(&["service", "logs", "app_db"]).stdout;
-        String::from_utf8_lossy(&logs)
-            .contains("page1 index1 start start")
-            .then_some(())
-    });
+    let await_log = |line: &str| {
+        eventually("the task has its image, files and data", LIMIT, || {
+            let logs = manager.docker(&["service", "logs", "app_db"]).stdout;
+            String::from_utf8_lossy(&logs).contains(line).then_some(())
+        });
+    };
+    await_log("page2 index2 start start start");
+    let rollback = ["stack", "rollback", "--timeout", "2m", "--to", "1", "app"];
+    run_ok(&mut manager.shoal_command(&rollback));
+    await_log("page1 index1 start start start start");
     backup(&manager, "run", 1, &["paused"]);
     assert_eq!(fingerprint(&moved), before);
 }
