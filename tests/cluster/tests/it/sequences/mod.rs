@@ -16,6 +16,7 @@ mod observe;
 mod operator;
 pub mod project;
 mod protection;
+mod revisions;
 mod site;
 mod site_faults;
 mod steps;
@@ -125,6 +126,7 @@ fn form_cluster(has_disks: bool) -> (Vec<Mounted>, Laptop, Cluster) {
         .filter(|_| has_disks)
         .map(disk_faults::mount_disk)
         .collect();
+    revisions::load_next_image(&cluster);
     let laptop = Laptop::connect(&mut cluster);
     // Nothing listens there: the site's name needs no external CA.
     let enable = "ingress enable --acme-directory https://127.0.0.1:14000/dir";
@@ -296,6 +298,14 @@ fn long_records_survive_impossible_updates_and_lost_managers() {
     let mut runner = Runner::default();
     runner.run(2, &mut sequence).unwrap();
     assert_eq!(runner.accepted, sequence.len());
+}
+
+#[test]
+#[ignore = "takes 20 minutes: tests/run long sequences"]
+fn long_deploys_end_with_one_whole_revision() {
+    let first = steps::RELEASE_SEEDS + number("SHOAL_SEED", 1) % steps::RELEASE_SEEDS;
+    let seeds = first..first + number("SHOAL_SEQUENCES", 20);
+    check_seeds(seeds, 4, number("SHOAL_SHRINK", 20));
 }
 
 #[test]

@@ -124,6 +124,7 @@ impl<'a> Operator<'a> {
             Action::Data(step) => self.change_data(step),
             Action::BreakSite(fault) => self.break_site(fault),
             Action::UpdateImpossibly(change) => self.update_impossibly(change),
+            Action::Release(release) => self.release(release),
             Action::LoseManagers => self.lose_managers(),
             Action::Up => self.bring_up(),
         }
@@ -221,9 +222,7 @@ impl<'a> Operator<'a> {
     fn start_interrupted(&mut self, command: Interrupted) -> Outcome {
         match command {
             Interrupted::Deploy => {
-                Role::ALL
-                    .into_iter()
-                    .for_each(|role| *self.project.edits.entry(role).or_default() += 1);
+                self.project.edit_all();
                 self.deploy(Tool::Shoal, "")
             }
             Interrupted::Move(target) => self.move_replica(target),

@@ -1,5 +1,6 @@
 //! The Compose project: a service on a volume of its own, two on one volume, and one on `./data`.
 
+use super::revisions::NEXT_IMAGE;
 use serde_json::{Value, json};
 use shoal_tests_cluster::IMAGE;
 use std::collections::BTreeMap;
@@ -45,7 +46,8 @@ pub struct Project {
     pub checkout: PathBuf,
     pub edits: BTreeMap<Role, u32>,
     pub renames: BTreeMap<Role, u32>,
-    /// These three concern the database.
+    /// These four concern the database.
+    pub has_next_image: bool,
     pub has_backups: bool,
     pub has_standby: bool,
     pub has_health_check: bool,
@@ -66,6 +68,7 @@ impl Project {
             checkout,
             edits: BTreeMap::new(),
             renames: BTreeMap::new(),
+            has_next_image: false,
             has_backups: false,
             has_standby: false,
             has_health_check: false,
@@ -75,6 +78,19 @@ impl Project {
 
     pub fn service(&self, role: Role) -> String {
         format!("{}_{}", self.stack, self.key(role))
+    }
+
+    pub fn image(&self, role: Role) -> &'static str {
+        match role == Role::Db && self.has_next_image {
+            true => NEXT_IMAGE,
+            false => IMAGE,
+        }
+    }
+
+    pub fn edit_all(&mut self) {
+        for role in Role::ALL {
+            *self.edits.entry(role).or_default() += 1;
+        }
     }
 
     /// A private name, whose certificate is from the cluster's own CA.
@@ -146,7 +162,7 @@ impl Project {
             data["bind"] = json!({"create_host_path": true});
         }
         json!({
-            "image": IMAGE,
+            "image": self.image(role),
             "command": ["sh", "/ledger/cgi-bin/writer.sh", role.name()],
             "environment": {"EDITS": edits, "HOST": "{{.Node.Hostname}}", "TASK": "{{.Task.ID}}"},
             // A pipe takes writes on a read-only mount, so the ledger does not count as the service's data.

@@ -53,6 +53,24 @@ pub enum Action {
     UpdateImpossibly(Impossible),
     /// The database crashes while its node has no quorum.
     LoseManagers,
+    Release(Release),
+}
+
+/// A deploy that changes all services, and waits.
+#[derive(Debug, Clone, Copy)]
+pub struct Release {
+    pub flaw: Option<(Role, Flaw)>,
+    /// Of the database, which then returns only on confirmation.
+    pub changes_image: bool,
+    /// Once the command has printed so many lines.
+    pub kill: Option<(Victim, usize)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Flaw {
+    Exits,
+    NoProgram,
+    Unhealthy,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -187,7 +205,15 @@ struct Family {
     choose: fn(&mut ChaCha8Rng) -> Action,
 }
 
+/// The seeds from this one on consist mostly of releases.
+pub const RELEASE_SEEDS: u64 = 1000;
+
 const FAMILIES: &[Family] = &[
+    Family {
+        is_in_seed: |seed| seed >= RELEASE_SEEDS,
+        share: 0.85,
+        choose: choose_release,
+    },
     Family {
         is_in_seed: has_backups,
         share: 0.2,
@@ -313,6 +339,16 @@ fn choose_mistake(rng: &mut ChaCha8Rng) -> Action {
 fn choose_endurance(rng: &mut ChaCha8Rng) -> Action {
     let update = Action::UpdateImpossibly(pick(rng, &Impossible::ALL));
     pick(rng, &[update, update, Action::LoseManagers])
+}
+
+fn choose_release(rng: &mut ChaCha8Rng) -> Action {
+    let flaw = pick(rng, &[Flaw::Exits, Flaw::NoProgram, Flaw::Unhealthy]);
+    let victim = pick(rng, &[Victim::Client, Victim::Leader]);
+    Action::Release(Release {
+        flaw: Some((pick(rng, &Role::ALL), flaw)).filter(|_| rng.random_bool(0.7)),
+        changes_image: rng.random_bool(0.3),
+        kill: Some((victim, rng.random_range(2..16))).filter(|_| rng.random_bool(0.8)),
+    })
 }
 
 fn repair(action: Action) -> Option<Action> {
