@@ -65,6 +65,12 @@ pub struct Grant {
     /// The domains that a deployer's services may use as host names. Empty means any. Nodes need feature level 7.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub domains: Vec<String>,
+    /// The low ports, and the addresses with a port, that a deployer may publish. Managers need feature level 8.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<String>,
+    /// The host paths that a deployer may bind, each a [`Folder`](crate::grants::Folder). Managers need feature level 8.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<String>,
 }
 
 impl Grant {

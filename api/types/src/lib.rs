@@ -19,6 +19,7 @@ pub mod files;
 pub mod filters;
 pub mod glob;
 pub mod go;
+pub mod grants;
 pub mod image;
 pub mod ingress;
 pub mod labels;

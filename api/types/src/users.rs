@@ -2,6 +2,7 @@
 
 use crate::Timestamp;
 use crate::access::{Grant, Role};
+use crate::grants::{Folder, check_port};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -14,6 +15,8 @@ pub const TTL_MAX: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 const NAME_BYTES_MAX: usize = 64;
 const STACKS_MAX: usize = 16;
 const DOMAINS_MAX: usize = 64;
+/// Of ports, and of folders.
+const GRANTS_MAX: usize = 64;
 /// The audit log's names for clients that are not users.
 const RESERVED_NAMES: [&str; 2] = ["root", "anonymous"];
 
@@ -65,6 +68,24 @@ pub struct UpdateUser {
     pub build: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub domains: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "ListChange::is_empty")]
+    pub ports: ListChange,
+    #[serde(skip_serializing_if = "ListChange::is_empty")]
+    pub folders: ListChange,
+}
+
+/// The removals come first.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ListChange {
+    pub add: Vec<String>,
+    pub remove: Vec<String>,
+}
+
+impl ListChange {
+    pub fn is_empty(&self) -> bool {
+        self.add.is_empty() && self.remove.is_empty()
+    }
 }
 
 /// The response to an update or a removal.
@@ -130,8 +151,14 @@ pub fn check_grant(
         exec,
         build,
         domains,
+        ports,
+        folders,
     }: &Grant,
 ) -> Result<(), String> {
+    ports.iter().try_for_each(|port| check_port(port))?;
+    folders
+        .iter()
+        .try_for_each(|folder| Folder::parse(folder).map(drop))?;
     if let Some(pattern) = stacks.iter().find(|pattern| !is_word(pattern, "_.-*?")) {
         return Err(format!(
             "invalid stack pattern {pattern:?}: use up to {NAME_BYTES_MAX} letters, digits and \"_.-\", with the wildcards * and ?"
@@ -148,6 +175,12 @@ pub fn check_grant(
         _ if !domains.is_empty() && *role != Role::Deployer => {
             Err(format!("--domain is for the role deployer, not for {role}"))
         }
+        _ if ports.len().max(folders.len()) > GRANTS_MAX => Err(format!(
+            "a user can have at most {GRANTS_MAX} ports and {GRANTS_MAX} folders"
+        )),
+        _ if !(ports.is_empty() && folders.is_empty()) && *role != Role::Deployer => Err(format!(
+            "ports and folders are granted to the role deployer, not to {role}"
+        )),
         _ if stacks.len() > STACKS_MAX => Err(format!("a user can have at most {STACKS_MAX} stack patterns")),
         Role::Deployer if stacks.is_empty() => Err("the role deployer needs at least one --stack".into()),
         Role::Admin | Role::Discovery if !stacks.is_empty() => Err(format!(
@@ -190,8 +223,7 @@ mod tests {
                 role,
                 stacks,
                 exec,
-                build: false,
-                domains: Vec::new(),
+                ..Grant::default()
             },
             ..AddUser::default()
         }

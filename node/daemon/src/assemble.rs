@@ -59,6 +59,7 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     {
         engine.registry_certificates.push(beside.join("certs.d"));
     }
+    engine.api_sockets = sockets.files();
     if engine.rootless {
         engine.docker_socket = crate::plugins::api_socket(&sockets)?;
     }

@@ -25,6 +25,10 @@ impl Users {
 
     /// The level that all managers need to store these users, and the feature that needs it.
     pub fn required_level(&self) -> (FeatureLevel, &'static str) {
+        let mut grants = self.list.iter().map(|user| &user.grant);
+        if grants.any(|grant| !grant.ports.is_empty() || !grant.folders.is_empty()) {
+            return (FeatureLevel::V8, "granting ports or folders to a user");
+        }
         if self.list.iter().any(|user| !user.grant.domains.is_empty()) {
             return (FeatureLevel::V7, "limiting a user's domains");
         }

@@ -75,6 +75,8 @@ pub const ADDRESSES: &str = "shoal.addresses";
 pub const RESERVED_ADDRESSES: &str = "shoal.addresses.reserved";
 /// Container label of a service: the binds that SELinux nodes relabel, as `TARGET:z` or `TARGET:Z` with commas between them.
 pub const SELINUX_RELABEL: &str = "shoal.selinux.relabel";
+/// Container label of a service: the sources of the binds that a deployer has added, with commas between them.
+pub const GRANTED_FOLDERS: &str = "shoal.granted-folders";
 /// Service: the exposed ports of its containers. It replaces no running task.
 pub const EXPOSE: &str = "shoal.expose";
 /// Container of a task: its service's name, which resolves to the task itself there, as do its aliases.

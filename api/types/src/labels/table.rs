@@ -141,6 +141,8 @@ pub const ALL: &[Label] = &[
         "[keeps these addresses free](../deploy/networks.md#fixed-addresses) for the services that will have them"),
     row(SELINUX_RELABEL, &[Place::ContainerSpec], Parsed, Admin, ANY_BUILD,
         "[relabels the host paths of these binds](../security/selinux.md#services-and-stacks): `TARGET:z` or `TARGET:Z`, with commas between them"),
+    row(GRANTED_FOLDERS, &[Place::ContainerSpec], Paths, Deployer, NODES_8,
+        "set by the daemon: the [host paths that a deployer has added](../security/roles.md#ports-and-host-folders), which nodes check at each start"),
     row(EXPOSE, SERVICE, Parsed, Deployer, ANY_BUILD,
         "the `ExposedPorts` of new containers, such as `80,53/udp,8000-8010`"),
     row(RESTART_UNHEALTHY, &[Place::ContainerSpec, Place::Container], OneOf(&["true", "false", "1", "0"]), Deployer, ANY_BUILD,

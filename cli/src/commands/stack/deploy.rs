@@ -11,9 +11,11 @@ use crate::leaf::Session;
 use crate::parse::{filtered, list, on, text};
 use anyhow::{Result, anyhow, ensure};
 use clap::ArgMatches;
+use shoal_api_types::access::{Grant, Role};
 use shoal_api_types::labels::HTTP_HOST;
 use shoal_api_types::swarm::{PlannedVolume, StackChange, Task};
 use shoal_node_core_access::confine::host_access;
+use shoal_node_core_access::grants;
 use shoal_node_core_access::http::check_domains;
 use shoal_node_core_compose::{
     Action, Cluster, Finding, Plan, Stack, Step, fit, history, plan, selection, translate, unset,
@@ -194,12 +196,16 @@ async fn reserve(s: &Session, m: &ArgMatches, stack: &Stack, notes: &Notes) -> R
 
 async fn logins(s: &Session, m: &ArgMatches, plan: &Plan<'_>) -> Result<BTreeMap<String, String>> {
     let mut logins = BTreeMap::new();
-    for step in plan.steps.iter().filter(|_| on(m, "with-registry-auth")) {
+    if !on(m, "with-registry-auth") {
+        return Ok(logins);
+    }
+    let grant = api::identity(&s.client).await?.grant;
+    for step in &plan.steps {
         let headers = auth(step.service.image());
         let Some(login) = headers.get(LOGIN_HEADER) else {
             continue;
         };
-        if needs_admin(s, step).await?.is_some() {
+        if needs_admin(&grant, step).is_some() {
             let key = &step.service.key;
             eprintln!("note: services.{key}: keeps its registry login, because only an admin may change it");
         } else {
@@ -241,20 +247,30 @@ pub async fn check<'a>(
 }
 
 /// The setting of the deployed service because of which this user may not write it.
-async fn needs_admin(s: &Session, step: &Step<'_>) -> Result<Option<String>> {
-    match step
-        .deployed
-        .and_then(|old| host_access(&old.spec).into_iter().next())
-    {
-        Some(setting) if !api::is_admin(s).await? => Ok(Some(setting)),
-        _ => Ok(None),
-    }
+fn needs_admin(grant: &Grant, step: &Step<'_>) -> Option<String> {
+    let old = step.deployed.filter(|_| grant.role != Role::Admin)?;
+    host_access(grant, &old.spec).into_iter().next()
 }
 
-/// The daemon would refuse these only after the builds, or if it is of an earlier release, after other writes.
+/// The daemon would refuse one service at a time and only after the builds, or if it is of an earlier release, after other writes.
 async fn refuse_admins_services(s: &Session, plan: &mut Plan<'_>) -> Result<()> {
+    if !changes_services(plan) {
+        return Ok(());
+    }
+    let me = api::identity(&s.client).await?;
+    if me.grant.role == Role::Deployer {
+        let written = plan.steps.iter().filter(|step| step.action != Action::Keep);
+        let specs = written.map(|step| (&step.spec, step.deployed.map(|old| &old.spec)));
+        grants::check(&me.grant, specs).map_err(|denied| {
+            let why = denied.for_user(&me.user);
+            anyhow!(
+                "user {} may not deploy this stack, and nothing was changed: {why}",
+                me.user
+            )
+        })?;
+    }
     for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
-        if let Some(setting) = needs_admin(s, step).await? {
+        if let Some(setting) = needs_admin(&me.grant, step) {
             plan.findings.refusals.insert(Finding {
                 key: format!("services.{}", step.service.key),
                 message: format!("changing a service with {setting} needs the admin role"),

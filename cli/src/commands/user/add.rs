@@ -18,6 +18,10 @@ use tokio::time::timeout;
 /// For a name lookup, and for the test connection.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const DAY_NANOSECONDS: u64 = 24 * 3600 * 1_000_000_000;
+pub const PORT_HELP: &str =
+    "Let a deployer publish a port below 1024, or a port on an address (443, 10.0.0.5:8080)";
+pub const FOLDER_HELP: &str =
+    "Let a deployer bind a host path, or each entry of a folder (/srv/db, '/srv/shop/*', /media:ro)";
 
 pub fn args(command: Command) -> Command {
     name(command, "USER")
@@ -37,6 +41,8 @@ pub fn args(command: Command) -> Command {
             "domain",
             "Limit a deployer's host names to this domain and the names below it (default: any)",
         ))
+        .arg(many("port", PORT_HELP))
+        .arg(many("folder", FOLDER_HELP))
         .arg(switch(
             "exec",
             "Allow exec and attach for an operator or deployer; this exposes container secrets",
@@ -75,6 +81,8 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             exec: on(m, "exec"),
             build: on(m, "allow-build"),
             domains: list(m, "domain"),
+            ports: list(m, "port"),
+            folders: list(m, "folder"),
         },
         ttl: text(m, "expires").map(nanoseconds).transpose()?,
         ..AddUser::default()
@@ -106,6 +114,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             bail!("--allow-build needs a newer version of Shoal on this node and on every manager");
         }
         confirm_domains(s, &name, &list(m, "domain")).await?;
+        confirm_grants(s, &name, &list(m, "port"), &list(m, "folder")).await?;
         write_output(
             output,
             &context_tar(s, &name, &description, &target, &credentials).await?,
@@ -129,6 +138,20 @@ pub async fn confirm_domains(s: &Session, name: &str, domains: &[String]) -> Res
     let is_limited = |user: &User| user.name == name && user.grant.domains == domains;
     if !domains.is_empty() && !s.client.users().await?.iter().any(is_limited) {
         bail!("--domain needs a newer version of Shoal on every node");
+    }
+    Ok(())
+}
+
+/// An older daemon ignores the fields.
+pub async fn confirm_grants(s: &Session, name: &str, ports: &[String], folders: &[String]) -> Result<()> {
+    let has_all = |User { name: own, grant, .. }: &User| {
+        own == name
+            && ports.iter().all(|port| grant.ports.contains(port))
+            && folders.iter().all(|folder| grant.folders.contains(folder))
+    };
+    let grants_any = !ports.is_empty() || !folders.is_empty();
+    if grants_any && !s.client.users().await?.iter().any(has_all) {
+        bail!("granting ports or folders needs a newer version of Shoal on this node and on every manager");
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use output::{describe, warn};
 use serde_json::json;
 use shoal_api_client::Error;
 use shoal_api_types::access::{Grant, Via};
-use shoal_api_types::users::UpdateUser;
+use shoal_api_types::users::{ListChange, UpdateUser};
 use shoal_api_types::{Timestamp, durations};
 
 pub fn leaves() -> Vec<Leaf> {
@@ -34,7 +34,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["user", "update"],
             also: &[],
-            about: "Change the domains of deployers or their right to build, and end their connections",
+            about: "Change what deployers may build, bind, publish and serve, and end their connections",
             args: |c| {
                 let build = switch(
                     "allow-build",
@@ -44,9 +44,20 @@ pub fn leaves() -> Vec<Leaf> {
                     "domain",
                     "Replace the domains of the user's host names; '*' allows any",
                 );
-                let changes = ArgGroup::new("changes").args(["allow-build", "domain"]);
+                let all = [
+                    build.default_value(None),
+                    domain,
+                    many("folder-add", add::FOLDER_HELP),
+                    many(
+                        "folder-rm",
+                        "Revoke a granted host path; running services keep it",
+                    ),
+                    many("port-add", add::PORT_HELP),
+                    many("port-rm", "Revoke a granted port; running services keep it"),
+                ];
+                let changes = ArgGroup::new("changes").args(all.iter().map(|arg| arg.get_id().clone()));
                 names(c, "USER")
-                    .args([build.default_value(None), domain])
+                    .args(all)
                     .group(changes.multiple(true).required(true))
             },
             run: |s, m| Box::pin(update(s, m)),
@@ -78,6 +89,8 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("CREATED", "CreatedAt"),
         Column("EXPIRES", "ExpiresAt"),
         Column("DOMAINS", "Domains"),
+        Column("PORTS", "Ports"),
+        Column("FOLDERS", "Folders"),
     ];
     let rows = s.client.users().await?.into_iter().map(|user| {
         let Grant {
@@ -86,9 +99,12 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             exec,
             build,
             domains,
+            ports,
+            folders,
         } = user.grant;
         json!({
             "Name": user.name, "Role": role, "Stacks": stacks.join(","), "Domains": domains.join(","),
+            "Ports": ports.join(","), "Folders": folders.join(","),
             "Exec": if exec { "yes" } else { "" }, "Build": if build { "yes" } else { "" },
             "CreatedAt": ago(user.created_at.seconds), "ExpiresAt": expiry(user.expires_at),
         })
@@ -108,7 +124,13 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     let domains = Some(list(m, "domain"))
         .filter(|given| *given != ["*"])
         .unwrap_or_default();
+    let change = |add: &str, remove: &str| ListChange {
+        add: list(m, add),
+        remove: list(m, remove),
+    };
     let request = UpdateUser {
+        ports: change("port-add", "port-rm"),
+        folders: change("folder-add", "folder-rm"),
         build: given(m, "allow-build").then(|| on(m, "allow-build")),
         domains: given(m, "domain").then(|| domains.clone()),
     };
@@ -120,6 +142,7 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     let code = each(&names, update).await?;
     if let (0, Some(name)) = (code, names.first()) {
         add::confirm_domains(s, name, &domains).await?;
+        add::confirm_grants(s, name, &request.ports.add, &request.folders.add).await?;
     }
     Ok(code)
 }

@@ -17,8 +17,13 @@ pub fn describe(grant: &Grant) -> String {
         [] => String::new(),
         all => format!(", for {}", all.join(", ")),
     };
+    let granted = |kind: &str, all: &[String]| match all {
+        [] => String::new(),
+        all => format!(", with {kind} {}", all.join(" ")),
+    };
+    let (ports, folders) = (granted("ports", &grant.ports), granted("folders", &grant.folders));
     format!(
-        "{}{of}{}{exec}{build}{domains}",
+        "{}{of}{}{exec}{build}{domains}{ports}{folders}",
         grant.role,
         grant.stacks.join(", ")
     )

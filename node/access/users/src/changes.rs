@@ -2,7 +2,8 @@
 
 use crate::wall_time;
 use shoal_api_backend::{Error, Result};
-use shoal_api_types::users::{AddUser, TTL_MAX, UpdateUser, UserAdded, check_grant};
+use shoal_api_types::grants::Folder;
+use shoal_api_types::users::{AddUser, ListChange, TTL_MAX, UpdateUser, UserAdded, check_grant};
 use shoal_node_drivers_certs::{self as certs, users::create_ca, users::sign_user};
 use shoal_raft_objects::{User, Users};
 use std::time::{Duration, SystemTime};
@@ -46,6 +47,7 @@ pub fn add(users: &mut Users, request: &AddUser, now: SystemTime) -> Result<User
         node: request.node_id.as_str().into(),
     };
     users.list.insert(position, user);
+    check_nesting(users).map_err(|reason| Error::invalid(format!("could not add user {name}: {reason}")))?;
     Ok(UserAdded {
         certificate,
         ca: users.ca.cert_pem.clone(),
@@ -60,7 +62,44 @@ pub fn update(users: &mut Users, name: &str, request: &UpdateUser) -> Result<()>
     if let Some(domains) = &request.domains {
         grant.domains.clone_from(domains);
     }
-    check_grant(grant).map_err(|reason| Error::invalid(format!("could not update user {name}: {reason}")))
+    apply(&request.ports, &mut grant.ports)
+        .and_then(|()| apply(&request.folders, &mut grant.folders))
+        .and_then(|()| check_grant(grant))
+        .and_then(|()| check_nesting(users))
+        .map_err(|reason| Error::invalid(format!("could not update user {name}: {reason}")))
+}
+
+/// A mistyped removal fails, because it would leave the grant in force.
+fn apply(change: &ListChange, list: &mut Vec<String>) -> Result<(), String> {
+    if let Some(absent) = change.remove.iter().find(|item| !list.contains(item)) {
+        return Err(format!(
+            "{absent:?} is not granted: `shoal user ls` shows what is"
+        ));
+    }
+    list.retain(|item| !change.remove.contains(item));
+    list.extend_from_slice(&change.add);
+    list.sort();
+    list.dedup();
+    Ok(())
+}
+
+/// No deployer may write a folder that is on the way to a granted one.
+fn check_nesting(users: &Users) -> Result<(), String> {
+    let mut all = Vec::new();
+    for user in &users.list {
+        for text in &user.grant.folders {
+            all.extend(Folder::parse(text).map(|folder| (folder, text, &user.name)));
+        }
+    }
+    for (outer, text, owner) in &all {
+        if let Some((_, inner, other)) = all.iter().find(|(inner, ..)| outer.encloses(*inner)) {
+            return Err(format!(
+                "the folder {inner} of user {other} is inside {text} of user {owner}, whose containers could replace it with a \
+                 symbolic link: grant only the inner folders, or make the outer one read-only with :ro"
+            ));
+        }
+    }
+    Ok(())
 }
 
 pub fn remove(users: &mut Users, name: &str) -> Result<()> {
@@ -88,11 +127,50 @@ mod tests {
             (user.name, user.grant.role, user.grant.stacks) = (name.into(), role, vec!["shop".into()]);
             users.list.push(user);
         }
-        let build = |build| UpdateUser { build, domains: None };
+        let build = |build| UpdateUser {
+            build,
+            ..UpdateUser::default()
+        };
         assert!(update(&mut users.clone(), "ann", &build(Some(true))).is_err());
         for (change, level) in [(Some(true), 5), (None, 5), (Some(false), 3)] {
             update(&mut users, "ci", &build(change)).unwrap();
             assert_eq!(users.required_level().0, FeatureLevel(level));
+        }
+    }
+
+    #[test]
+    fn granted_folders_are_not_nested_and_need_new_managers() {
+        let mut users = Users::default();
+        for name in ["a", "b"] {
+            let mut user = User::default();
+            (user.name, user.grant.stacks) = (name.into(), vec![name.into()]);
+            user.grant.role = shoal_api_types::access::Role::Deployer;
+            users.list.push(user);
+        }
+        for (name, add, remove, refusal, level) in [
+            ("a", "/srv/a /srv/a", "", "", 8),
+            ("a", "/etc", "", "control of the host", 8),
+            ("a", "/srv/a/db", "", "symbolic link", 8),
+            ("b", "/srv/a/db", "", "inside /srv/a of user a", 8),
+            ("b", "/srv", "", "inside /srv of user b", 8),
+            ("a", "", "/srv/b", "is not granted", 8),
+            ("a", "/srv/a/*", "/srv/a", "", 8),
+            ("a", "", "/srv/a/*", "", 3),
+        ] {
+            let [add, remove] = [add, remove].map(|all| all.split_whitespace().map(String::from).collect());
+            let request = UpdateUser {
+                folders: ListChange { add, remove },
+                ..UpdateUser::default()
+            };
+            let mut changed = users.clone();
+            match update(&mut changed, name, &request) {
+                Ok(()) if refusal.is_empty() => users = changed,
+                result => {
+                    let error = result.expect_err(refusal).message;
+                    assert!(!refusal.is_empty() && error.contains(refusal), "{error}");
+                }
+            }
+            assert_eq!(users.required_level().0.0, level, "{request:?}");
         }
     }
 

@@ -5,7 +5,7 @@ use http::{HeaderMap, HeaderValue, Method};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use shoal_api_client::{Body, Client, Error, query};
-use shoal_api_types::access::Role;
+use shoal_api_types::access::{Grant, Identity, Role};
 use shoal_api_types::labels::VOLUME_LEAVE;
 use shoal_api_types::swarm::{
     STACK_CHANGE_BYTES_MAX, Service, ServiceSpec, Task, VolumePlan, VolumePlanRequest,
@@ -73,12 +73,19 @@ pub fn is_unavailable(error: &Error) -> bool {
     matches!(error.status(), Some(403 | 404 | 501))
 }
 
-pub async fn role(client: &Client) -> Result<Role> {
+pub async fn identity(client: &Client) -> Result<Identity> {
     match client.whoami().await {
         // A daemon without roles.
-        Err(error) if error.status() == Some(404) => Ok(Role::Admin),
-        me => Ok(me?.grant.role),
+        Err(error) if error.status() == Some(404) => Ok(Identity {
+            grant: Grant::of(Role::Admin),
+            ..Identity::default()
+        }),
+        me => Ok(me?),
     }
+}
+
+pub async fn role(client: &Client) -> Result<Role> {
+    Ok(identity(client).await?.grant.role)
 }
 
 pub async fn cluster(client: &Client) -> Result<Cluster> {

@@ -8,11 +8,19 @@ use shoal_api_types::access::{Grant, Identity, Role};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Denied(pub String);
 
+/// Ends a command in a refusal, in place of the user's name.
+pub(crate) const USER: &str = "USER";
+
 pub type Verdict<T = ()> = Result<T, Denied>;
 
 impl Denied {
     pub(crate) fn needs_admin(what: impl std::fmt::Display) -> Self {
         Self(format!("{what} needs the admin role"))
+    }
+
+    /// The reason, with a command in it ready to run.
+    pub fn for_user(&self, user: &str) -> String {
+        self.0.replace(&format!(" {USER}`"), &format!(" {user}`"))
     }
 
     /// The whole message for the client.
@@ -26,7 +34,7 @@ impl Denied {
         let (user, role) = (&identity.user, identity.grant.role);
         format!(
             "user {user} (role {role}) is not allowed to run {action}: {}",
-            self.0
+            self.for_user(user)
         )
     }
 }

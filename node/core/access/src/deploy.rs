@@ -2,6 +2,7 @@
 
 use crate::admit::{Denied, Verdict, refuse_if};
 use crate::confine::{host_access, is_reserved_label};
+use crate::grants;
 use crate::http::new_certificate;
 use crate::stacks::{STACK_LABEL, covers, may_deploy, possible_stacks, stack_of};
 use shoal_api_types::access::Grant;
@@ -32,15 +33,17 @@ impl Deployer<'_> {
             )?,
             None => self.check_name(&stack, &spec.name)?,
         }
-        if let Some(what) = host_access(spec).first() {
+        if let Some(what) = host_access(&grants::widened(self.grant, spec), spec).first() {
             return Err(Denied::needs_admin(what));
         }
+        grants::check(self.grant, [(&*spec, stored)])?;
         // An update that fails returns to the stored spec, by then with files and volumes that the deployer has changed.
-        if let Some(what) = stored.map(host_access).unwrap_or_default().first() {
+        if let Some(what) = stored.and_then(|stored| host_access(self.grant, stored).into_iter().next()) {
             return Err(Denied::needs_admin(format_args!(
                 "changing a service with {what}"
             )));
         }
+        grants::claim_folders(self, spec, stored)?;
         // The position of networks before API 1.25.
         spec.task_template.networks.append(&mut spec.networks);
         if spec.task_template.networks.is_empty() && network_of(spec).is_none() {
@@ -181,7 +184,8 @@ impl Deployer<'_> {
     pub(crate) fn protected_where(self, matches: impl Fn(&ServiceSpec) -> bool) -> bool {
         let mut specs = self.services.iter().map(|service| &service.spec);
         specs.any(|spec| {
-            matches(spec) && (!covers(self.grant, service_stack(spec)) || !host_access(spec).is_empty())
+            matches(spec)
+                && (!covers(self.grant, service_stack(spec)) || !host_access(self.grant, spec).is_empty())
         })
     }
 

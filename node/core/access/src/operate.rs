@@ -85,9 +85,12 @@ fn normalized(value: Value) -> Value {
 /// Judges a rollback, which must not restore access that an admin has since removed.
 ///
 /// Returns `previous` with only the references that `current` lacks, for `references::check`.
-pub fn rollback(current: &ServiceSpec, previous: &ServiceSpec) -> Verdict<ServiceSpec> {
-    let kept = host_access(current);
-    if let Some(what) = host_access(previous).iter().find(|what| !kept.contains(what)) {
+pub fn rollback(grant: &Grant, current: &ServiceSpec, previous: &ServiceSpec) -> Verdict<ServiceSpec> {
+    let kept = host_access(grant, current);
+    if let Some(what) = host_access(grant, previous)
+        .iter()
+        .find(|what| !kept.contains(what))
+    {
         return Err(Denied::needs_admin(format_args!("restoring {what}")));
     }
     refuse_if(

@@ -26,7 +26,8 @@ pub fn check(deployer: Deployer<'_>, request: &mut VolumePlanRequest, around: &S
     // A stack may have services that only an admin changes. They stay where they are, and their data is not planned.
     services.retain(|spec| {
         !stored.get(spec.name.as_str()).is_some_and(|old| {
-            is_own(old) && !host_access(old).is_empty() && host_access(old) == host_access(spec)
+            let access = host_access(deployer.grant, old);
+            is_own(old) && !access.is_empty() && access == host_access(deployer.grant, spec)
         })
     });
     for spec in services.iter_mut() {

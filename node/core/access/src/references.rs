@@ -2,18 +2,16 @@
 
 use crate::admit::{Denied, Verdict, refuse_if};
 use crate::deploy::{Deployer, network_of, service_stack};
+pub use crate::ports::new_ports;
 use crate::stacks::{SHARED_LABEL, covers, is_shared, stack_of};
-use crate::{http, volumes};
+use crate::{grants, http, volumes};
 use shoal_api_types::Dict;
 use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::labels::ADDRESSES;
 use shoal_api_types::network::Network;
-use shoal_api_types::swarm::{Config, Info, PortConfig, Secret, ServiceSpec, VolumeRecord};
+use shoal_api_types::swarm::{Config, Info, Secret, ServiceSpec, VolumeRecord};
 use shoal_api_types::volume::Volume;
-use std::collections::BTreeSet;
 
-/// The first port that needs no privilege on a host.
-const FIRST_USER_PORT: u16 = 1024;
 /// The defaults of the API, the cluster, VXLAN, WireGuard, Docker's gossip and metrics. Other nodes may use them if this one does not.
 const ENGINE_PORTS: [u16; 7] = [2375, 2376, 2377, 4789, 4790, 7946, 9323];
 
@@ -35,29 +33,6 @@ pub struct Surroundings {
     pub containers: Vec<ContainerSummary>,
     /// The ports on which the daemons of all nodes listen.
     pub daemon_ports: Vec<u16>,
-}
-
-/// The fixed ports that `spec` publishes and `stored` does not. A service keeps the ports that an admin gave it.
-pub fn new_ports(spec: &ServiceSpec, stored: Option<&ServiceSpec>) -> BTreeSet<u16> {
-    fn ports(spec: &ServiceSpec) -> impl Iterator<Item = (u16, &str, bool)> {
-        let ports = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
-        ports.map(|port| {
-            let PortConfig {
-                published_port,
-                protocol,
-                publish_mode,
-                name: _,
-                target_port: _,
-            } = port;
-            let protocol = if protocol.is_empty() { "tcp" } else { protocol };
-            (*published_port, protocol, publish_mode == "host")
-        })
-    }
-    let kept: BTreeSet<_> = stored.into_iter().flat_map(ports).collect();
-    let new = ports(spec).filter(|port| !kept.contains(port));
-    new.map(|(number, ..)| number)
-        .filter(|number| *number != 0)
-        .collect()
 }
 
 /// The ports of the managers and of overlay traffic.
@@ -90,6 +65,8 @@ pub fn check(
     http::check_domains(deployer.grant, spec, stored)?;
     judge.certificate(spec, stored)?;
     volumes::check(deployer, spec, stored, around)?;
+    // A rollback is judged only here.
+    grants::check(deployer.grant, [(&*spec, stored)])?;
     new_ports(spec, stored)
         .into_iter()
         .try_for_each(|port| judge.port(port))
@@ -215,9 +192,7 @@ impl Judge<'_> {
 
     /// A published port takes the traffic of whatever listens on that port of a node.
     fn port(&self, port: u16) -> Verdict {
-        let is_reserved = port < FIRST_USER_PORT
-            || ENGINE_PORTS.contains(&port)
-            || self.around.daemon_ports.contains(&port);
+        let is_reserved = ENGINE_PORTS.contains(&port) || self.around.daemon_ports.contains(&port);
         let is_taken = self.around.containers.iter().any(|container| {
             let stack = stack_of(|key| container.labels.get(key).map(String::as_str));
             !covers(self.deployer.grant, stack) && container.ports.iter().any(|it| it.public_port == port)

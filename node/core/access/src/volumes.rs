@@ -2,6 +2,7 @@
 
 use crate::admit::{Denied, Verdict, refuse_if};
 use crate::deploy::{Deployer, service_stack};
+use crate::grants::allows_folder;
 use crate::references::Surroundings;
 use crate::stacks::{covers, possible_stacks, stack_of};
 use shoal_api_types::labels::{ServiceOptions, VOLUME_GROUP};
@@ -83,7 +84,10 @@ pub(crate) fn check(
         judge.generated(&spec.name)?;
     }
     let options = ServiceOptions::of(&spec.labels);
-    if let Some(name) = options.follow {
+    if let Some(name) = options
+        .follow
+        .filter(|path| !allows_folder(deployer.grant, path, false))
+    {
         judge.volume(stack, name, false)?;
     }
     // The last dash, because `a-b-1` belongs to stack `a-b` and not to `a`.

@@ -8,7 +8,8 @@ use crate::placement::constraints_mut;
 use crate::{Cluster, STACK_LABEL};
 use shoal_api_types::container::HealthConfig;
 use shoal_api_types::labels::{
-    COMPOSE, NETWORK_OF, SHARED_PATHS, ServiceOptions, Shared, VOLUME_AFFINITY, VOLUME_SHARED,
+    COMPOSE, GRANTED_FOLDERS, NETWORK_OF, SHARED_PATHS, ServiceOptions, Shared, VOLUME_AFFINITY,
+    VOLUME_SHARED,
 };
 use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::swarm::run_options::LABEL_PREFIX;
@@ -81,7 +82,8 @@ pub fn plan(request: Request<'_>, cluster: &Cluster) -> Result<Run, String> {
     let container = (task.container_spec.as_mut()).ok_or("it runs no container")?;
     container.labels.retain(|key, _| {
         let option = key.strip_prefix(LABEL_PREFIX);
-        key == STACK_LABEL || key == NETWORK_OF || option.is_some_and(|name| name != "publish-address")
+        [STACK_LABEL, NETWORK_OF, GRANTED_FOLDERS].contains(&key.as_str())
+            || option.is_some_and(|name| name != "publish-address")
     });
     container.hostname.clear();
     container.healthcheck = Some(HealthConfig {

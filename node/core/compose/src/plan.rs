@@ -9,6 +9,7 @@ use crate::{
 use shoal_api_types::labels::VOLUME_LEAVE;
 use shoal_api_types::swarm::{self as api, ServiceSpec};
 use shoal_node_core_cluster::data::protection;
+use shoal_node_core_host::granted_folders;
 use shoal_node_core_schedule::cron;
 
 pub struct Plan<'a> {
@@ -195,10 +196,13 @@ fn with_ids(service: &Service, cluster: &Cluster) -> ServiceSpec {
     spec
 }
 
-/// Keeps what the file does not decide: the count of forced updates, and what an unchanged image name was resolved to.
+/// Keeps what the file does not decide: the count of forced updates, which binds are a deployer's, and what an unchanged
+/// image name was resolved to.
 fn carry_over(service: &Service, old: &ServiceSpec, new: &mut ServiceSpec) {
     let task = &mut new.task_template;
     task.force_update = old.task_template.force_update;
+    let stored = old.task_template.container_spec.as_ref();
+    granted_folders::list(task.container_spec.get_or_insert_default(), stored, |_| false);
     // Earlier releases asked the node to create a missing source, which it now does unasked.
     for mount in &mut task.container_spec.get_or_insert_default().mounts {
         let mut had = old

@@ -20,6 +20,7 @@ pub mod devices;
 pub mod docker_paths;
 pub mod env;
 pub mod gpus;
+pub mod granted_folders;
 pub mod health;
 pub mod image_gc;
 pub mod imagesource;

@@ -32,6 +32,8 @@ pub struct Config {
     pub rootless: bool,
     /// The socket that a bind of `/var/run/docker.sock` gets instead.
     pub docker_socket: Option<PathBuf>,
+    /// The files on which the daemon serves its API.
+    pub api_sockets: Vec<PathBuf>,
     pub proxies: Proxies,
     /// Folders in which each registry may have one: authorities' certificates, and ours (`certs.d`).
     pub registry_certificates: Vec<PathBuf>,
@@ -215,6 +217,7 @@ impl Config {
             selinux_enabled: false,
             rootless: false,
             docker_socket: None,
+            api_sockets: Vec::new(),
             proxies: Proxies::default(),
             registry_certificates: ["/etc/docker/certs.d", "/etc/shoal/certs.d"]
                 .map(PathBuf::from)

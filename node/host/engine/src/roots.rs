@@ -15,6 +15,8 @@ pub struct Roots {
     images: Images,
     pub data_root: PathBuf,
     pub shared_folders: SharedFolders,
+    /// The paths that give control of the daemon.
+    pub own_paths: Vec<PathBuf>,
     /// The layer with the mount points that every container needs.
     skeleton: PathBuf,
     /// For temporary mount points.
@@ -25,7 +27,9 @@ pub struct Roots {
 impl Roots {
     pub fn new(images: Images, config: &Config) -> Self {
         let data_root = &config.data_root;
+        let own_paths = [data_root, &config.exec_root, &config.shim_bin].into_iter();
         Roots {
+            own_paths: own_paths.chain(&config.api_sockets).cloned().collect(),
             images,
             data_root: data_root.into(),
             shared_folders: config.shared_folders.clone(),

@@ -86,11 +86,7 @@ pub(super) async fn describe(
             }
         }
         ("user", "update") => {
-            let update: UpdateUser = decode(&copy_body(request).await?).unwrap_or_default();
-            record.granted = update
-                .build
-                .map(|build| format!("build={build}"))
-                .unwrap_or_default();
+            record.granted = describe_update(&decode(&copy_body(request).await?).unwrap_or_default());
         }
         // A request that lacks its route's role is named by `describe_refused`.
         _ if record.role < Some(found.rule.role) => {}
@@ -157,12 +153,32 @@ fn describe_grant(grant: &Grant) -> String {
         exec,
         build,
         domains,
+        ports,
+        folders,
     } = grant;
     let mut words = vec![format!("role={role}")];
     words.extend(domains.iter().map(|domain| format!("domain={domain}")));
+    words.extend(ports.iter().map(|port| format!("port={port}")));
+    words.extend(folders.iter().map(|folder| format!("folder={folder}")));
     words.extend(exec.then(|| "exec=true".to_owned()));
     words.extend(build.then(|| "build=true".to_owned()));
     words.extend((!stacks.is_empty()).then(|| format!("stacks={}", stacks.join(","))));
+    words.join(" ")
+}
+
+fn describe_update(update: &UpdateUser) -> String {
+    let UpdateUser {
+        build,
+        domains,
+        ports,
+        folders,
+    } = update;
+    let mut words = Vec::from_iter(build.map(|build| format!("build={build}")));
+    words.extend(domains.iter().map(|all| format!("domains={}", all.join(","))));
+    for (kind, change) in [("port", ports), ("folder", folders)] {
+        words.extend(change.add.iter().map(|item| format!("{kind}-add={item}")));
+        words.extend(change.remove.iter().map(|item| format!("{kind}-rm={item}")));
+    }
     words.join(" ")
 }
 

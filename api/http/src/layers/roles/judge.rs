@@ -72,7 +72,7 @@ impl Judge<'_> {
             });
         }
         if found.rule.check == Check::Enter {
-            confine::check_container(&typed(owner)?)?;
+            confine::check_container(self.grant, &typed(owner)?)?;
             exec.iter().try_for_each(confine::check_process)?;
         }
         Ok(object)

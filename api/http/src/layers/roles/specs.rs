@@ -152,7 +152,7 @@ impl Judge<'_> {
         let (current, Some(previous)) = (&stored.spec, &stored.previous_spec) else {
             return Ok(());
         };
-        let mut added = operate::rollback(current, previous)?;
+        let mut added = operate::rollback(self.grant, current, previous)?;
         let (grant, services) = (
             operate::rollback_grant(self.grant, current),
             self.services().await?,

@@ -257,7 +257,9 @@ impl NewCluster {
         }
         if settings::encrypts_all(&cluster.spec) {
             cluster.required_levels.nodes = FeatureLevel::V8;
-            cluster.first_uses = vec![(FeatureLevel::V8, "encrypting the whole cluster".into())];
+            cluster
+                .first_uses
+                .push((FeatureLevel::V8, "encrypting the whole cluster".into()));
         }
         let request = Request::new().map_err(error::certificate)?;
         let node = NodeId::draw(&mut Ids);

@@ -72,7 +72,10 @@ impl UserSource {
             user.node = node.clone();
         }
         if !cluster.users.is_unused() {
-            let (level, _) = cluster.users.required_level();
+            let (level, feature) = cluster.users.required_level();
+            if level > shoal_raft_objects::FeatureLevel::V7 {
+                cluster.first_uses.push((level, feature.into()));
+            }
             cluster.required_levels.managers = cluster.required_levels.managers.max(level);
         }
         Ok(())

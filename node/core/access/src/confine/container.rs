@@ -1,7 +1,9 @@
 //! Exec and attach: a shell in a container has all the access that the container has.
 
-use super::{Findings, is_default_capability, one_of};
+use super::{Findings, is_default_capability, is_private, one_of};
 use crate::admit::{Denied, Verdict, refuse_if};
+use crate::grants::allows_folder;
+use shoal_api_types::access::Grant;
 use shoal_api_types::container::{ContainerInspect, HostConfig};
 use shoal_api_types::exec::{ExecCreateRequest, ExecInspect};
 use shoal_api_types::mount::MountType;
@@ -29,12 +31,13 @@ pub fn check_process(exec: &ExecInspect) -> Verdict {
     refuse_if(exec.process_config.privileged == Some(true), "a privileged exec")
 }
 
-/// Refuses a container that has access to its host or to another container.
-pub fn check_container(container: &ContainerInspect) -> Verdict {
+/// Refuses a container that has access to another container, or to more of its host than the user's folders.
+pub fn check_container(grant: &Grant, container: &ContainerInspect) -> Verdict {
     let mut found = Findings::default();
     found.host_config(&container.host_config);
     for mount in &container.mounts {
-        found.add_if(mount.kind == MountType::Bind, "a bind mount");
+        let is_granted = allows_folder(grant, &mount.source, !mount.rw) && is_private(&mount.propagation);
+        found.add_if(mount.kind == MountType::Bind && !is_granted, "a bind mount");
     }
     match found.0.first() {
         Some(what) => Err(Denied::needs_admin(format_args!("a container with {what}"))),

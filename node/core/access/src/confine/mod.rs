@@ -36,6 +36,11 @@ fn is_default_capability(name: &str) -> bool {
     DEFAULT_CAPABILITIES.contains(&upper.strip_prefix("CAP_").unwrap_or(&upper))
 }
 
+/// Whether a bind neither passes mounts on to the host nor receives the host's.
+fn is_private(propagation: &str) -> bool {
+    matches!(propagation, "" | "private" | "rprivate")
+}
+
 /// Whether a label grants something, or makes its object pass for another. The stack's label is judged by its value.
 pub(crate) fn is_reserved_label(key: &str) -> bool {
     let lower = key.to_ascii_lowercase();

@@ -1,7 +1,11 @@
 //! The fields of a service's spec. Networks, volumes, secrets, configs and ports are judged in `references`.
 
-use super::{Findings, is_default_capability, is_reserved_label, one_of};
-use shoal_api_types::mount::{Driver, Mount, MountType, TmpfsOptions, VolumeOptions};
+use super::{Findings, is_default_capability, is_private, is_reserved_label, one_of};
+use crate::grants::allows_folder;
+use shoal_api_types::access::Grant;
+use shoal_api_types::mount::{BindOptions, Driver, Mount, MountType, TmpfsOptions, VolumeOptions};
+use shoal_api_types::sizes;
+use shoal_api_types::swarm::run_options::{Kind, LABEL_PREFIX, RunOption, publish_address};
 use shoal_api_types::swarm::{
     ConfigReference, ContainerSpec, DnsConfig, NetworkAttachmentConfig, Privileges, ResourceRequirements,
     Resources, ServiceSpec, TaskSpec,
@@ -38,9 +42,11 @@ const SYSCTLS: [&str; 10] = [
 ];
 /// The others grant priority or locked memory, or write core dumps on the host.
 pub(crate) const ULIMITS: [&str; 5] = ["nofile", "nproc", "stack", "fsize", "cpu"];
+/// In bytes. Databases and browsers ask for less, and the files there take the node's memory.
+const SHM_SIZE_MAX: i64 = 4 << 30;
 
-/// Describes each setting of `spec` that only an admin may use.
-pub fn host_access(spec: &ServiceSpec) -> Vec<String> {
+/// Describes each setting of `spec` that needs an admin, and not only this grant.
+pub fn host_access(grant: &Grant, spec: &ServiceSpec) -> Vec<String> {
     let ServiceSpec {
         name: _,
         labels,
@@ -56,8 +62,22 @@ pub fn host_access(spec: &ServiceSpec) -> Vec<String> {
     found.labels(labels.iter());
     found.networks(networks);
     found.add_unless("the unknown field", unknown.keys(), |_| false);
-    found.task(task_template);
+    found.task(grant, task_template);
     found.0
+}
+
+/// Whether a container's label is an option of `docker run` that a deployer may set. `ports` judges the addresses.
+fn is_harmless_option(key: &str, value: &str) -> bool {
+    let option = key
+        .strip_prefix(LABEL_PREFIX)
+        .and_then(|name| RunOption::named(name).ok());
+    match option.map(|option| option.kind) {
+        Some(Kind::ShmSize) => sizes::bytes(value.trim()).is_some_and(|size| size <= SHM_SIZE_MAX),
+        Some(Kind::PublishAddress) => value
+            .split(',')
+            .all(|item| publish_address(item.trim()).is_some()),
+        _ => false,
+    }
 }
 
 impl Findings {
@@ -68,7 +88,7 @@ impl Findings {
         }
     }
 
-    fn task(&mut self, task: &TaskSpec) {
+    fn task(&mut self, grant: &Grant, task: &TaskSpec) {
         let TaskSpec {
             container_spec,
             plugin_spec,
@@ -115,7 +135,7 @@ impl Findings {
             self.add_if(!generic_resources.is_empty(), "a generic resource");
         }
         if let Some(container) = container_spec {
-            self.container(container);
+            self.container(grant, container);
         }
     }
 
@@ -131,7 +151,7 @@ impl Findings {
         }
     }
 
-    fn container(&mut self, container: &ContainerSpec) {
+    fn container(&mut self, grant: &Grant, container: &ContainerSpec) {
         let ContainerSpec {
             image: _,
             labels,
@@ -165,7 +185,11 @@ impl Findings {
             pull_auth: _,
             unknown,
         } = container;
-        self.labels(labels.iter());
+        self.labels(
+            labels
+                .iter()
+                .filter(|(key, value)| !is_harmless_option(key, value)),
+        );
         self.add_unless("the isolation", [isolation], one_of(&["", "default"]));
         self.add_unless("the sysctl", sysctls.keys(), one_of(&SYSCTLS));
         self.add_unless("the capability", capability_add, is_default_capability);
@@ -176,7 +200,7 @@ impl Findings {
         );
         self.add_if(*oom_score_adj < 0, "a negative OOM score adjustment");
         self.add_unless("the unknown field", unknown.keys(), |_| false);
-        mounts.iter().for_each(|mount| self.mount(mount));
+        mounts.iter().for_each(|mount| self.mount(grant, mount));
         if let Some(privileges) = privileges {
             self.privileges(privileges);
         }
@@ -221,7 +245,22 @@ impl Findings {
         );
     }
 
-    fn mount(&mut self, mount: &Mount) {
+    fn granted_bind(&mut self, grant: &Grant, source: &str, options: &BindOptions) {
+        let BindOptions {
+            propagation,
+            read_only_non_recursive,
+            non_recursive: _,
+            create_mountpoint: _,
+            read_only_force_recursive: _,
+        } = options;
+        self.add_unless("the bind propagation", [propagation], is_private);
+        self.add_if(
+            *read_only_non_recursive && !allows_folder(grant, source, false),
+            format_args!("writing to the mounts inside {source:?}"),
+        );
+    }
+
+    fn mount(&mut self, grant: &Grant, mount: &Mount) {
         let Mount {
             kind,
             source,
@@ -232,12 +271,19 @@ impl Findings {
             tmpfs_options,
             // A path in the image.
             image_options: _,
-            // These apply only to the types that are refused.
-            bind_options: _,
+            bind_options,
+            // It applies only to a type that is refused.
             cluster_options: _,
         } = mount;
+        let is_granted = *kind == MountType::Bind && allows_folder(grant, source, *read_only);
+        if is_granted && let Some(options) = bind_options {
+            self.granted_bind(grant, source, options);
+        }
         // `volumes` judges whose project files they are.
-        if !matches!(kind, MountType::Volume | MountType::Tmpfs) && project_files::of_mount(mount).is_none() {
+        if !is_granted
+            && !matches!(kind, MountType::Volume | MountType::Tmpfs)
+            && project_files::of_mount(mount).is_none()
+        {
             let access = if *read_only { "read-only" } else { "writable" };
             self.add(format_args!(
                 "a {access} mount of type {:?} from {source:?}",

@@ -142,7 +142,7 @@ fn a_rollback_is_judged_by_the_labels_that_it_restores() {
     let spec = |patch| typed(patched(web(), patch));
     let follows = label("shoal.volumes.follow", "/srv");
     for (current, is_judged) in [(follows.clone(), false), (json!({}), true)] {
-        let added = operate::rollback(&spec(current), &spec(follows.clone()));
+        let added = operate::rollback(&Default::default(), &spec(current), &spec(follows.clone()));
         let labels = added.unwrap().labels;
         assert_eq!(labels.contains_key("shoal.volumes.follow"), is_judged);
     }
@@ -162,7 +162,7 @@ fn a_plan_names_only_the_own_data() {
     for (request, expected) in [
         (with(volume("a_data")), ""),
         (with(task(json!({"Networks": [{"Target": "a_not-yet"}]}))), ""),
-        (with(bind), "service a_web: a writable mount"),
+        (with(bind), "service a_web: an admin must grant"),
         (with(volume("a_old_data")), "another owner"),
         (with(volume("a_scripts")), "access to its host"),
         (with(label("shoal.volumes.group", "b-1")), "must be"),

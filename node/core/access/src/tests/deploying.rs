@@ -166,7 +166,7 @@ fn a_service_reaches_neither_the_host_nor_another_stack() {
         (json!({"Networks": [{"Target": "n2"}]}), "not in the user's stacks"),
         (port(0), ""),
         (port(8080), ""),
-        (port(22), "port 22"),
+        (port(22), "--port-add 22"),
         (port(2377), "port 2377"),
         (port(4000), "port 4000"),
         (port(5432), "port 5432"),
@@ -198,7 +198,7 @@ fn an_update_keeps_its_stack_and_an_admins_ports() {
     };
     for (stored, patch, expected) in [
         (port(443), port(443), ""),
-        (port(443), port(80), "port 80"),
+        (port(443), port(80), "--port-add 80"),
         (json!({}), json!({"Labels": labels("team-1")}), "moving"),
         (json!({}), json!({"Name": "a_other"}), "renaming"),
         (bind.clone(), bind.clone(), "mount"),
@@ -284,7 +284,7 @@ fn exec_enters_only_confined_containers() {
         (json!({"Mounts": [{"Type": "bind"}]}), "bind"),
     ] {
         assert_verdict(
-            confine::check_container(&typed(inspect.clone())),
+            confine::check_container(&grant(Role::Operator, &[]), &typed(inspect.clone())),
             expected,
             &inspect,
         );

@@ -3,6 +3,7 @@
 mod building;
 mod data;
 mod deploying;
+mod granting;
 mod manual;
 mod marked;
 mod operating;
@@ -17,9 +18,7 @@ fn grant(role: Role, stacks: &[&str]) -> Grant {
     Grant {
         role,
         stacks: stacks.iter().map(|stack| (*stack).to_owned()).collect(),
-        exec: false,
-        build: false,
-        domains: Vec::new(),
+        ..Grant::default()
     }
 }
 

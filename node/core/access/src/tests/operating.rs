@@ -57,7 +57,7 @@ fn a_rollback_restores_no_access_that_was_removed() {
     let privileged = |value: &str| container(json!({"Labels": {"shoal.run.privileged": value}}));
     let rollback = |current: Value, previous: &Value| {
         let [current, previous] = [current, previous.clone()].map(|patch| typed(patched(stored(), patch)));
-        operate::rollback(&current, &previous)
+        operate::rollback(&grant(Role::Operator, &[]), &current, &previous)
     };
     for (current, previous, expected) in [
         (json!({}), container(json!({"Image": "web:0"})), ""),

@@ -2,6 +2,7 @@
 //!
 //! A doubtful case passes: a wrong refusal would make the update impossible.
 
+use super::granted;
 use super::prepare::{Preparer, devices, open_layers};
 use crate::blocking::blocking;
 use crate::error::{Result, invalid};
@@ -42,6 +43,13 @@ impl Preparer {
 
     fn check_files(&self, record: &Record) -> Result<()> {
         devices(record)?;
+        for mount in record
+            .mounts
+            .iter()
+            .filter(|mount| granted::is_granted(record, mount))
+        {
+            granted::open(&mount.point.source, &self.roots.own_paths)?;
+        }
         // Another runtime may have a kernel of its own.
         if !matches!(
             runtimes::find(&self.settings.get(), &record.host.runtime),

@@ -13,6 +13,7 @@ pub(crate) mod environment;
 mod exec;
 mod executable;
 mod files;
+mod granted;
 mod host_check;
 mod identity;
 pub(crate) mod image_mount;

@@ -1,5 +1,6 @@
 //! What a container's record says about mounts, as the specification wants it. Missing directories of `-v` are made.
 
+use super::granted;
 use super::rights::Confinement;
 use crate::error::{Result, invalid, io, system};
 use crate::roots::Roots;
@@ -53,6 +54,10 @@ pub fn mounts(
         }
         if mount.point.kind == MountType::Bind && !Path::new(&mount.point.source).exists() {
             let source = &mount.point.source;
+            // No directory is made behind a link either.
+            if granted::is_granted(record, mount) {
+                granted::open(source, &roots.own_paths)?;
+            }
             match (must_exist(record, &mount.point.destination), missing) {
                 (false, _) => match roots
                     .shared_folders
@@ -72,7 +77,7 @@ pub fn mounts(
         }
         out.push(match mount.point.kind {
             MountType::Image => super::image_mount::for_start(roots, mount)?,
-            _ => one(record, mount, &mut table, places, held)?,
+            _ => one(roots, record, mount, &mut table, places, held)?,
         });
     }
     for (destination, options) in record.host.tmpfs.iter() {
@@ -182,6 +187,7 @@ fn make_source(source: &Path, ids: Option<&IdMap>) -> Result<()> {
 
 /// `table` is this host's mounts, read when first needed.
 fn one(
+    roots: &Roots,
     record: &Record,
     mount: &MountRecord,
     table: &mut Option<String>,
@@ -202,7 +208,10 @@ fn one(
         Some(place) => place.as_path(),
         None => Path::new(&point.source),
     };
-    let source = subpath(root, &mount.subpath, held)?;
+    let source = match granted::is_granted(record, mount) {
+        true => granted::hold(&point.source, &roots.own_paths, held)?,
+        false => subpath(root, &mount.subpath, held)?,
+    };
     let mut propagation = point.propagation.clone();
     if propagation.ends_with("shared") || propagation.ends_with("slave") {
         let text = match table.take() {

@@ -5,6 +5,7 @@ mod data;
 mod deployer;
 mod example;
 mod faults;
+mod grants;
 mod group_move;
 mod guard;
 mod history;

@@ -12,7 +12,7 @@ x-quick: &quick
   deploy: {update_config: {monitor: 300ms}, rollback_config: {monitor: 300ms}}
 services:
   app: {<<: *quick, environment: {RELEASE: one}, networks: [proxy]}
-  db: {<<: *quick, shm_size: 70m}
+  db: {<<: *quick, shm_size: 5g}
 networks: {proxy: {external: true}}
 "#;
 
