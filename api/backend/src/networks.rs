@@ -8,7 +8,12 @@ use shoal_api_types::network::*;
 /// `id` is an id, an unambiguous prefix of one, or a name.
 #[async_trait]
 pub trait Networks: Send + Sync + 'static {
+    /// Fails rather than omit any.
     async fn list(&self, filters: Filters) -> Result<Vec<Network>>;
+    /// Does not depend on the managers. The flag says that the cluster's networks are missing.
+    async fn list_available(&self, filters: Filters) -> Result<(Vec<Network>, bool)> {
+        Ok((self.list(filters).await?, false))
+    }
     /// `scope` narrows to `local`, `global` or `swarm` when not empty.
     async fn inspect(&self, id: &str, verbose: bool, scope: &str) -> Result<Network>;
     async fn create(&self, request: NetworkCreateRequest) -> Result<NetworkCreateResponse>;

@@ -5,6 +5,9 @@ use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// On a list of networks that lacks those of this scope, because no leader has responded in time.
+pub const MISSING_SCOPE_HEADER: &str = "x-shoal-missing-scope";
+
 /// A container's endpoint on one network: as asked for, and as it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

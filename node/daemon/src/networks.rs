@@ -55,6 +55,20 @@ impl AllNetworks {
         }
     }
 
+    /// None on a single host, and on a worker that does not serve the cluster's API.
+    async fn listed_by_cluster(&self, filters: &Filters) -> Result<Option<Vec<Network>>> {
+        if self.membership.info().await.local_node_state == "inactive" {
+            return Ok(None);
+        }
+        if !filters.matches("scope", SWARM) {
+            return Ok(Some(Vec::new()));
+        }
+        match self.of_cluster(filters).await {
+            Err(error) if error.message.contains("not a swarm manager") => Ok(None),
+            listed => listed.map(Some),
+        }
+    }
+
     async fn one_of_cluster(&self, id: &str, verbose: bool) -> Result<Network> {
         match self.membership.route().await {
             Route::Local => self.membership.control()?.network(id, verbose).await,
@@ -116,6 +130,24 @@ fn is_dependent(own: &Network) -> bool {
     !own.config_from.network.is_empty() || own.labels.get(SWARM_SCOPE_LABEL).is_some()
 }
 
+fn merged(mut all: Vec<Network>, cluster: Option<Vec<Network>>, named: &NameFilter) -> Vec<Network> {
+    if let Some(cluster) = cluster {
+        // Of these the cluster knows best: one that is deleted is here until its last task has ended.
+        // The part of one that each host makes for itself is no network of its own to a user.
+        let is_part = |own: &Network| {
+            is_dependent(own)
+                && cluster
+                    .iter()
+                    .any(|n| n.name == own.name && n.driver == own.driver)
+        };
+        all.retain(|own| own.driver != OVERLAY && !is_part(own));
+        all.extend(cluster);
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+    all.retain(|network| named.selects(&network.name, &network.id));
+    all
+}
+
 fn taken(name: &str) -> Error {
     Error::conflict(format!("network with name {name} already exists"))
 }
@@ -129,25 +161,21 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
 impl Networks for AllNetworks {
     async fn list(&self, mut filters: Filters) -> Result<Vec<Network>> {
         let named = NameFilter::take(&mut filters);
-        let mut all = self.engine.list(filters.clone()).await?;
-        if self.is_member().await {
-            // Whatever keeps the cluster from answering, the host's own networks are there.
-            if let Ok(Ok(cluster)) = tokio::time::timeout(LIST_PATIENCE, self.of_cluster(&filters)).await {
-                // Of these the cluster knows best: one that is deleted is here until its last task has ended.
-                // The part of one that each host makes for itself is no network of its own to a user.
-                let is_part = |own: &Network| {
-                    is_dependent(own)
-                        && cluster
-                            .iter()
-                            .any(|n| n.name == own.name && n.driver == own.driver)
-                };
-                all.retain(|own| own.driver != OVERLAY && !is_part(own));
-                all.extend(cluster);
-                all.sort_by(|a, b| a.name.cmp(&b.name));
-            }
-        }
-        all.retain(|network| named.selects(&network.name, &network.id));
-        Ok(all)
+        let own = self.engine.list(filters.clone()).await?;
+        let cluster = self.listed_by_cluster(&filters).await;
+        let cluster = cluster.map_err(|error| error.context("could not list the cluster's networks"))?;
+        Ok(merged(own, cluster, &named))
+    }
+
+    async fn list_available(&self, mut filters: Filters) -> Result<(Vec<Network>, bool)> {
+        let named = NameFilter::take(&mut filters);
+        let own = self.engine.list(filters.clone()).await?;
+        Ok(
+            match tokio::time::timeout(LIST_PATIENCE, self.listed_by_cluster(&filters)).await {
+                Ok(Ok(cluster)) => (merged(own, cluster, &named), false),
+                _ => (merged(own, None, &named), true),
+            },
+        )
     }
 
     async fn inspect(&self, id: &str, verbose: bool, scope: &str) -> Result<Network> {
@@ -291,7 +319,8 @@ impl Networks for AllNetworks {
             // Removing this host's instance of a network would remove the cluster's.
             false => own.contains(&network.id) && !is_dependent(network),
         };
-        let mut listed = self.list(dangling).await?;
+        // A network that is not listed is not removed.
+        let (mut listed, _) = self.list_available(dangling).await?;
         listed.retain(is_unused);
         if listed.iter().any(|network| network.scope == SWARM) {
             let needed = self.of_rollbacks().await?;

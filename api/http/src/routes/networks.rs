@@ -10,10 +10,12 @@ use crate::reply::{self, Answer};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use shoal_api_backend::Error;
 use shoal_api_types::go::parse_bool;
-use shoal_api_types::network::{NetworkConnectRequest, NetworkCreateRequest, NetworkDisconnectRequest};
+use shoal_api_types::network::{
+    MISSING_SCOPE_HEADER, NetworkConnectRequest, NetworkCreateRequest, NetworkDisconnectRequest,
+};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -29,7 +31,10 @@ pub(super) fn routes() -> Routes {
 
 async fn list(State(api): Api, Version(version): Version, params: Params) -> Answer {
     let filters = filters::read(&params, filters::NETWORKS)?;
-    let mut list = api.networks.list(filters).await?;
+    let (mut list, is_incomplete) = match filters.matches("scope", "local") {
+        true => api.networks.list_available(filters).await?,
+        false => (api.networks.list(filters).await?, false),
+    };
     if !version.at_least(28) {
         // Those clients see the containers of a network here.
         for network in &mut list {
@@ -38,7 +43,13 @@ async fn list(State(api): Api, Version(version): Version, params: Params) -> Ans
             }
         }
     }
-    Ok(reply::json(&list))
+    let mut response = reply::json(&list);
+    if is_incomplete {
+        response
+            .headers_mut()
+            .insert(MISSING_SCOPE_HEADER, HeaderValue::from_static("swarm"));
+    }
+    Ok(response)
 }
 
 async fn examine(State(api): Api, params: Params) -> Answer {

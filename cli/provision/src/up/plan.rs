@@ -53,7 +53,8 @@ impl Plan {
         let mut survey = survey::take(&mut hosts, &mut report).await?;
         let candidates = addresses::candidates(&survey, options.advertise, &mut report);
         if let Some(host) = control_host(&survey.servers).map(|index| &hosts[index]) {
-            let networks: Vec<Network> = host.get("/networks").await.map_err(|error| host.named(error))?;
+            let path = shoal_api_client::query("/networks", &[("filters", r#"{"scope":["swarm"]}"#)]);
+            let networks: Vec<Network> = host.get(&path).await.map_err(|error| host.named(error))?;
             addresses::check_ingress(&survey, &candidates, &networks, &mut report);
         }
         stop_at_errors(&report)?;

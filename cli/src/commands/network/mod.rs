@@ -24,7 +24,9 @@ pub fn leaves() -> Vec<Leaf> {
             args: Listing::args,
             run: |s, m| {
                 Box::pin(async move {
-                    let found: Vec<Json> = s.client.get(&filtered("/networks", &list(m, "filter"))?).await?;
+                    let found: Vec<Json> =
+                        crate::commands::cluster_list::get(s, &filtered("/networks", &list(m, "filter"))?)
+                            .await?;
                     let whole = m.get_flag("no-trunc");
                     let rows: Vec<Json> = found
                         .iter()

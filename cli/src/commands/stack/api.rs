@@ -7,8 +7,8 @@ use shoal_api_types::swarm::Service;
 use shoal_node_core_compose::{STACK_LABEL, one_off};
 use shoal_node_stacks::api;
 pub use shoal_node_stacks::api::{
-    POLL_INTERVAL, cluster, identity, is_unavailable, objects, renew_login, roll_back, up_to_date_tasks,
-    write,
+    POLL_INTERVAL, cluster, identity, is_unavailable, networks, objects, renew_login, roll_back,
+    up_to_date_tasks, write,
 };
 
 /// Repeats `attempt` while the cluster is unavailable. An attempt that writes must read first: a lost response may hide a success.

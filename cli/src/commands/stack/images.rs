@@ -21,6 +21,10 @@ use shoal_api_types::swarm::ServiceExplanation;
 use shoal_node_core_compose::{Build, Service, Stack, images, selection};
 use std::collections::BTreeMap;
 use std::process::Stdio;
+use std::time::Duration;
+
+/// For a request whose response only decides about a note.
+const REGISTRY_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Sets each service's exact image. A `dry_run` builds too, but names no image.
 pub async fn resolve(
@@ -162,20 +166,19 @@ async fn refreshed(
 }
 
 /// The image that a user built under the service's image name on this node, if it is newer than the deployed one.
+/// A pulled one gets only a note: a pull for another purpose must not upgrade a database.
 async fn rebuilt(s: &Session, local: &LocalImages<'_>, service: &Service) -> Result<Option<String>> {
-    let Some(image) = local
-        .inspect(service.image())
-        .await?
-        .filter(|image| image["RepoDigests"][0].is_null())
-    else {
+    let Some(image) = local.inspect(service.image()).await? else {
         return Ok(None);
     };
     let Some(deployed) = explain(s, service).await? else {
         return Ok(None);
     };
     let id = image["Id"].text();
+    let digests = Vec::from_iter(image["RepoDigests"].items().map(|name| name.text()));
+    let is_same = |running: &String| running == id || digests.iter().any(|name| name.ends_with(running));
     let same_name = deployed.image.starts_with("sha256:") || deployed.image.starts_with(service.image());
-    let mut running = deployed
+    let running = deployed
         .resolved_image
         .iter()
         .map(|resolved| &resolved.image)
@@ -183,12 +186,19 @@ async fn rebuilt(s: &Session, local: &LocalImages<'_>, service: &Service) -> Res
     let Some(old) = running
         .clone()
         .next()
-        .filter(|_| same_name && running.all(|image| image != id))
+        .filter(|_| same_name && !running.clone().any(is_same))
     else {
         return Ok(None);
     };
     let created = |image: &Json| serde_json::from_value::<Timestamp>(image["Created"].clone()).ok();
-    if local
+    if !digests.is_empty() {
+        // This node's copy may be the outdated one.
+        let found = tokio::time::timeout(REGISTRY_PATIENCE, newest(s, local, service)).await;
+        let is_current = |newest: String| running.clone().any(|image| newest.ends_with(image));
+        if service.image().contains('@') || found.is_ok_and(|found| found.is_ok_and(is_current)) {
+            return Ok(None);
+        }
+    } else if local
         .inspect(old)
         .await?
         .is_some_and(|old| created(&old) < created(&image))

@@ -103,8 +103,17 @@ async fn remove_stack(s: &Session, m: &ArgMatches, stack: &str) -> Result<u8> {
     revisions::remove(s, stack).await?;
     let (mut status, mut found) = (0, !volumes.is_empty());
     for kind in ["service", "secret", "config", "network"] {
-        let objects: Vec<Json> =
-            api::retry(async || api::objects(&s.client, &format!("/{kind}s"), stack).await).await?;
+        let list = async || match kind {
+            "network" => {
+                let networks = api::networks(&s.client, Some(stack)).await?;
+                Ok(networks
+                    .iter()
+                    .map(|network| serde_json::json!(network))
+                    .collect())
+            }
+            _ => api::objects(&s.client, &format!("/{kind}s"), stack).await,
+        };
+        let objects: Vec<Json> = api::retry(list).await?;
         found |= !objects.is_empty();
         for object in objects {
             if let Err(error) = api::retry(async || remove(s, kind, &object).await).await {

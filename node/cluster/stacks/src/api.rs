@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use shoal_api_client::{Body, Client, Error, query};
 use shoal_api_types::access::{Grant, Identity, Role};
 use shoal_api_types::labels::VOLUME_LEAVE;
+use shoal_api_types::network::Network;
 use shoal_api_types::swarm::{
     STACK_CHANGE_BYTES_MAX, Service, ServiceSpec, Task, VolumePlan, VolumePlanRequest,
 };
@@ -92,7 +93,7 @@ pub async fn cluster(client: &Client) -> Result<Cluster> {
     let (nodes, services, networks, secrets, configs) = tokio::try_join!(
         client.get("/nodes"),
         client.get("/services"),
-        client.get("/networks"),
+        networks(client, None),
         client.get("/secrets"),
         client.get("/configs")
     )?;
@@ -109,6 +110,26 @@ pub async fn cluster(client: &Client) -> Result<Cluster> {
 pub async fn objects<T: DeserializeOwned>(client: &Client, path: &str, stack: &str) -> Result<Vec<T>> {
     let filters = json!({"label": [format!("{STACK_LABEL}={stack}")]}).to_string();
     Ok(client.get(&query(path, &[("filters", &filters)])).await?)
+}
+
+/// The networks of the cluster and of the connected node. One list of both would omit the cluster's while the leader is slow.
+pub async fn networks(client: &Client, stack: Option<&str>) -> Result<Vec<Network>, Error> {
+    let of = async |scope: &str| {
+        let mut filters = json!({"scope": [scope]});
+        if let Some(stack) = stack {
+            filters["label"] = json!([format!("{STACK_LABEL}={stack}")]);
+        }
+        let path = query("/networks", &[("filters", &filters.to_string())]);
+        client.get::<Vec<Network>>(&path).await
+    };
+    let (mut all, mut own) = tokio::try_join!(of("swarm"), of("local"))?;
+    // A node has its own instance of the cluster's networks.
+    own.retain(|own| {
+        !all.iter()
+            .any(|it| it.name == own.name && it.driver == own.driver)
+    });
+    all.extend(own);
+    Ok(all)
 }
 
 pub async fn up_to_date_tasks(client: &Client, stack: &str) -> Result<Vec<Task>> {
