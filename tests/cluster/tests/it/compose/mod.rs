@@ -18,6 +18,7 @@ mod recovery;
 mod revisions;
 mod stopping;
 mod takeover;
+mod terminal;
 mod unchanged;
 mod urls;
 mod verbs;
