@@ -190,6 +190,18 @@ fn only_a_forced_update_tries_a_vanished_version_on_the_last_replica() {
 }
 
 #[test]
+fn a_resumed_update_pauses_again_if_its_only_replica_still_crashes() {
+    let mut world = deploy(World::new(1, 3), "replicas=1");
+    play(&mut world, "update web image=crash; run 20s");
+    play(&mut world, "update web shoal.note=1; run 60s");
+    assert!(
+        message(&world).starts_with("update paused"),
+        "{}",
+        message(&world)
+    );
+}
+
+#[test]
 fn a_global_service_leaves_its_node_only_for_a_task_that_works() {
     for action in ["pause", "rollback"] {
         for bad in ["broken", "crash:1", "unhealthy"] {

@@ -108,7 +108,8 @@ pub(crate) fn advance(
         dirty.extend(failures::without_attempts(scene, service, slots));
     }
     let left = dirty.len() + progress.unfinished;
-    if begins {
+    // A trial resumes also where no replica is left to replace.
+    if begins || (trial.has_task && service.update_status.is_none()) {
         let retried = failures::watch_again(scene, service, slots, policy.monitor);
         if retried > 0 {
             status::begin(scene, service, (left + retried) as u64);
