@@ -33,6 +33,8 @@ pub struct UpdateService {
     pub rollback: String,
     /// If nothing but the credentials or the count of replicas changes, the previous spec stays the target of a rollback.
     pub keep_previous: bool,
+    /// The spec is an earlier one that has worked, and is rolled out as a rollback is.
+    pub as_rollback: bool,
     /// The user has removed the backup and standby labels that the spec lacks.
     pub end_protection: bool,
     /// The user is no admin, so the update must not shorten the history of backups.

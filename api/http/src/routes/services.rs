@@ -109,6 +109,7 @@ async fn update(
         registry_auth_from: params.get("registryAuthFrom").to_owned(),
         rollback: params.get("rollback").to_owned(),
         keep_previous: params.flag("keepPrevious"),
+        as_rollback: params.flag("asRollback"),
         end_protection: params.flag("endProtection"),
         hold_history: params.flag("holdHistory"),
     };

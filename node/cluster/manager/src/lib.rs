@@ -38,11 +38,12 @@ mod secret_provider;
 pub mod serve;
 mod session;
 mod stack_output;
-mod stacks;
+pub mod stacks;
 mod start;
 mod volumes;
 
 pub use control::Control;
+pub use control::service::{rollback_status, runs_anew};
 pub use control::stored::{Stored, difference};
 pub use engines::{DIAL_TIMEOUT, DOWN, known_nodes};
 pub use events::watch_events;

@@ -12,7 +12,8 @@ use shoal_api_types::swarm::{
     STACK_CHANGE_BYTES_MAX, Service, ServiceSpec, Task, VolumePlan, VolumePlanRequest,
 };
 use shoal_node_core_compose::{Cluster, STACK_LABEL, confirmed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// Covers an election, and a restart of the daemon.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -153,9 +154,17 @@ pub async fn write(
     spec: &ServiceSpec,
     login: HeaderMap,
 ) -> Result<Vec<String>> {
-    let path = write_path(deployed);
+    send(client, &write_path(deployed), spec, login).await
+}
+
+pub(crate) async fn send(
+    client: &Client,
+    path: &str,
+    spec: &ServiceSpec,
+    login: HeaderMap,
+) -> Result<Vec<String>> {
     let mut response: Value = client
-        .json_with(Method::POST, &path, Body::json(spec)?, login)
+        .json_with(Method::POST, path, Body::json(spec)?, login)
         .await?;
     Ok(serde_json::from_value(response["Warnings"].take()).unwrap_or_default())
 }
@@ -175,6 +184,11 @@ pub async fn roll_back(client: &Client, service: &Service, leave_data: &[String]
 
 pub(crate) fn needs_confirmation(error: &anyhow::Error) -> bool {
     error.to_string().contains(VOLUME_LEAVE)
+}
+
+/// The daemon does not know that the previous spec has worked before.
+pub(crate) fn doubts_previous(error: &anyhow::Error) -> bool {
+    error.to_string().contains("also waited for dependencies")
 }
 
 pub(crate) fn write_path(deployed: Option<&Service>) -> String {

@@ -5,6 +5,7 @@ use anyhow::Result;
 use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use shoal_api_client::Client;
+use shoal_api_types::Timestamp;
 use shoal_api_types::swarm::{Differences, OutputLine, RevisionOutcome, Tone};
 use shoal_node_core_compose::Live;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,9 @@ pub trait Host {
     fn save(&self, checkpoint: &Checkpoint) -> LocalBoxFuture<'_, ()>;
     /// The stack's services with their whole specs, whatever the user may read.
     fn live(&self) -> LocalBoxFuture<'_, Result<Vec<Live>>>;
+    fn now(&self) -> Timestamp {
+        Timestamp::from_unix_nanos(time::OffsetDateTime::now_utc().unix_timestamp_nanos())
+    }
 }
 
 pub struct Applier<'a> {
@@ -35,16 +39,20 @@ pub struct Applier<'a> {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Checkpoint {
-    /// The services to write, each with the version that it had before; 0 for a new one.
+    /// The services to write, each with a number that the write raises; 0 for a new one.
     pub(crate) planned: BTreeMap<String, u64>,
     pub(crate) pruned: BTreeSet<String>,
     /// Of those services, as they were first planned.
     pub differences: Differences,
+    /// The services that did not have the image of the last good revision before the first write.
+    pub(crate) had_other_image: BTreeSet<String>,
     pub(crate) renews_certificate: bool,
     /// Once all is written: the services to wait for.
     pub(crate) awaited: Option<Vec<Awaited>>,
     /// Once a deploy has failed, and begins to return.
     pub(crate) failure: Option<Failure>,
+    /// The services that the return waits for.
+    pub(crate) returning: Vec<Awaited>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -67,6 +75,8 @@ pub struct Ending {
     pub outcome: RevisionOutcome,
     pub changed: Vec<String>,
     pub failed: Vec<String>,
+    /// The services that it has waited for.
+    pub awaited: Vec<String>,
     /// The last line of a success, or the error.
     pub result: Result<String, String>,
 }
@@ -86,6 +96,7 @@ impl Checkpoint {
             outcome,
             changed: self.changed(),
             failed: self.failure.iter().flat_map(|it| it.services.clone()).collect(),
+            awaited: self.awaited.iter().flatten().map(|it| it.name.clone()).collect(),
             result,
         }
     }

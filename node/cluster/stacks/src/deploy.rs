@@ -1,11 +1,11 @@
 //! A deploy from its first write to its outcome, with the return to the last good revision.
 
-use crate::applier::{Applier, Awaited, Checkpoint, Ending, Failure};
+use crate::applier::{Applier, Checkpoint, Ending, Failure};
 use crate::watch::Options;
 use crate::writes::Deploy;
 use crate::{api, restore};
 use anyhow::{Result, bail};
-use shoal_api_types::swarm::{RevisionOutcome, VolumeRecord};
+use shoal_api_types::swarm::RevisionOutcome;
 use shoal_node_core_compose::history::Target;
 use shoal_node_core_compose::{Findings, restore as decide};
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ impl Applier<'_> {
             Some(state) => (RevisionOutcome::Failed, state),
             None => {
                 self.host.save(&checkpoint).await;
-                let returned = self.go_back(deploy, fallback, &checkpoint).await;
+                let returned = self.go_back(deploy, fallback, &mut checkpoint).await;
                 match returned {
                     Ok(left) if left.is_untouched && checkpoint.changed().is_empty() => {
                         (RevisionOutcome::Returned, UNCHANGED.into())
@@ -59,6 +59,10 @@ impl Applier<'_> {
             // The wait for jobs comes before the first write of a service, and not again for the deploy's own.
             if checkpoint.planned.is_empty() {
                 self.prepare(deploy, checkpoint).await?;
+                let live = self.retry(async || self.host.live().await).await?;
+                checkpoint
+                    .had_other_image
+                    .extend(decide::with_other_image(&live, &fallback.services));
             }
             let awaited = self
                 .retry(async || self.write_services(deploy, checkpoint).await)
@@ -121,33 +125,13 @@ impl Applier<'_> {
         &self,
         deploy: &Deploy,
         fallback: &Target,
-        checkpoint: &Checkpoint,
+        checkpoint: &mut Checkpoint,
     ) -> Result<Remainder> {
         let selected = deploy.stack.selected().map(|service| &service.spec.name);
         let scope: BTreeSet<String> = selected.chain(&checkpoint.pruned).cloned().collect();
-        let mut awaited: Vec<Awaited> = Vec::new();
-        let attempt = async || self.write_return(fallback, &scope, &mut awaited).await;
+        let attempt = async || self.write_return(fallback, &scope, checkpoint).await;
         let remainder = self.retry(attempt).await?;
-        // Services that have returned by themselves, or under the previous leader.
-        let live = self.retry(async || self.host.live().await).await?;
-        for now in live
-            .iter()
-            .filter(|now| checkpoint.planned.contains_key(now.name()))
-        {
-            let state = now
-                .service
-                .update_status
-                .as_ref()
-                .map_or("", |status| &status.state);
-            if state.starts_with("rollback") && awaited.iter().all(|one| one.name != now.name()) {
-                awaited.push(Awaited {
-                    name: now.name().into(),
-                    label: None,
-                    written: false,
-                });
-            }
-        }
-        self.until_ready(restore::watched(&awaited)).await?;
+        self.until_ready(restore::watched(&checkpoint.returning)).await?;
         Ok(remainder)
     }
 
@@ -155,20 +139,17 @@ impl Applier<'_> {
         &self,
         fallback: &Target,
         scope: &BTreeSet<String>,
-        awaited: &mut Vec<Awaited>,
+        checkpoint: &mut Checkpoint,
     ) -> Result<Remainder> {
         let mut has_waited = false;
         loop {
             let live = self.host.live().await?;
-            let tasks = api::objects(self.client, "/tasks", self.stack).await?;
-            let records: Vec<VolumeRecord> = match self.client.get("/shoal/volume-records").await {
-                Err(error) if api::is_unavailable(&error) => Vec::new(),
-                records => records?,
-            };
+            let (tasks, records) = self.read_traces().await?;
             let failure = decide::Failure {
                 scope,
                 tasks: &tasks,
                 records: &records,
+                had_other_image: &checkpoint.had_other_image,
             };
             let plan = decide::after_failure(&live, &fallback.services, &failure);
             let Findings { refusals, notes } = &plan.findings;
@@ -180,11 +161,13 @@ impl Applier<'_> {
                 self.until_jobs_end(&restore::stopped_by(&plan)).await?;
                 continue;
             }
-            awaited.retain(|one| plan.writes.iter().all(|write| write.spec.name != one.name));
-            awaited.extend(plan.writes.iter().map(restore::awaited));
+            restore::await_plan(&mut checkpoint.returning, &plan);
+            self.host.save(checkpoint).await;
             self.restore(&plan, &[]).await?;
             return Ok(Remainder {
-                is_untouched: awaited.is_empty() && plan.removed.is_empty() && plan.held.is_empty(),
+                is_untouched: checkpoint.returning.is_empty()
+                    && plan.removed.is_empty()
+                    && plan.held.is_empty(),
                 held: plan.held.iter().map(ToString::to_string).collect(),
                 notes: notes.iter().map(ToString::to_string).collect(),
             });

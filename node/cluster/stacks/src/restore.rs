@@ -6,10 +6,10 @@ use crate::writes::post;
 use crate::{api, changes};
 use anyhow::{Context, Result};
 use serde_json::json;
-use shoal_api_types::swarm::{PlannedRequest, Tone};
+use shoal_api_types::swarm::{PlannedRequest, Service, Task, Tone, VolumeRecord};
 use shoal_node_core_compose::confirmed;
 use shoal_node_core_compose::progress::Watched;
-use shoal_node_core_compose::restore::{Restoration, Write};
+use shoal_node_core_compose::restore::{Failure, Restoration, Write};
 use std::collections::BTreeSet;
 
 impl Applier<'_> {
@@ -26,16 +26,7 @@ impl Applier<'_> {
         }
         self.remove(&plan.removed).await?;
         for write in &plan.writes {
-            let (name, client) = (&write.spec.name, self.client);
-            let sent = match write.deployed.filter(|_| write.is_previous()) {
-                Some(service) => api::roll_back(client, service, leave_data)
-                    .await
-                    .map(|()| Vec::new()),
-                None => {
-                    let spec = confirmed(&write.spec, leave_data);
-                    api::write(client, write.deployed, &spec, api::login(write.login)).await
-                }
-            };
+            let (name, sent) = (&write.spec.name, self.write_earlier(write, leave_data).await);
             self.warn_of(name, sent.with_context(|| format!("could not roll back {name}"))?);
             self.host.print(match write.deployed {
                 Some(_) => Tone::Plain.line(format!("Rolling back {name}")),
@@ -43,6 +34,44 @@ impl Applier<'_> {
             });
         }
         Ok(())
+    }
+
+    /// What shows which image has run on which data.
+    pub(crate) async fn read_traces(&self) -> Result<(Vec<Task>, Vec<VolumeRecord>)> {
+        let records = match self.client.get("/shoal/volume-records").await {
+            Err(error) if api::is_unavailable(&error) => Vec::new(),
+            records => records?,
+        };
+        Ok((api::objects(self.client, "/tasks", self.stack).await?, records))
+    }
+
+    /// Whether the service's previous spec may start unasked, even for a moment.
+    pub(crate) async fn allows_previous(&self, service: &Service) -> Result<bool> {
+        let (live, (tasks, records)) = (self.host.live().await?, self.read_traces().await?);
+        let failure = Failure {
+            scope: &BTreeSet::new(),
+            tasks: &tasks,
+            records: &records,
+            had_other_image: &BTreeSet::new(),
+        };
+        Ok(live
+            .iter()
+            .any(|now| now.service.id == service.id && failure.allows_previous(now)))
+    }
+
+    async fn write_earlier(&self, write: &Write<'_>, leave_data: &[String]) -> Result<Vec<String>> {
+        if let Some(service) = write.deployed.filter(|_| write.is_previous()) {
+            match api::roll_back(self.client, service, leave_data).await {
+                Err(error) if api::doubts_previous(&error) => {}
+                result => return result.map(|()| Vec::new()),
+            }
+        }
+        let mut path = api::write_path(write.deployed);
+        if write.is_rollback() {
+            path += "&asRollback=1";
+        }
+        let spec = confirmed(&write.spec, leave_data);
+        api::send(self.client, &path, &spec, api::login(write.login)).await
     }
 }
 
@@ -53,12 +82,23 @@ pub(crate) fn stopped_by(plan: &Restoration<'_>) -> BTreeSet<String> {
     all.map(|service| service.spec.name.clone()).collect()
 }
 
-pub(crate) fn awaited(write: &Write<'_>) -> Awaited {
-    Awaited {
-        name: write.spec.name.clone(),
-        label: None,
-        // A rollback by the daemon is the goal here, and no failure.
-        written: !write.is_previous(),
+/// Adds the services that the plan writes, and those that are still on their way to its versions.
+pub(crate) fn await_plan(awaited: &mut Vec<Awaited>, plan: &Restoration<'_>) {
+    awaited.retain(|one| plan.writes.iter().all(|write| write.spec.name != one.name));
+    // A rollback by the daemon is the goal here, and no failure.
+    let written = plan
+        .writes
+        .iter()
+        .map(|write| (&write.spec.name, !write.is_rollback()));
+    let under_way = plan.under_way.iter().map(|service| (&service.spec.name, false));
+    for (name, written) in written.chain(under_way) {
+        if awaited.iter().all(|one| one.name != *name) {
+            awaited.push(Awaited {
+                name: name.clone(),
+                label: None,
+                written,
+            });
+        }
     }
 }
 

@@ -139,8 +139,7 @@ impl Applier<'_> {
             version == before || !write.spec.mode.is_job()
         });
         self.host.save(checkpoint).await;
-        awaited.retain(|one| plan.writes.iter().all(|write| write.spec.name != one.name));
-        awaited.extend(plan.writes.iter().map(restore::awaited));
+        restore::await_plan(awaited, &plan);
         self.restore(&plan, rollback.leave_data).await?;
         for service in &started {
             self.client.post(&start_path(service)).await?;

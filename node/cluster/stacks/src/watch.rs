@@ -3,12 +3,12 @@
 use crate::applier::{Applier, Failure};
 use crate::{api, evidence};
 use anyhow::{Context, Result, anyhow, bail};
-use shoal_api_types::Timestamp;
 use shoal_api_types::swarm::{OutputLine, Service, Task, Tone};
 use shoal_node_core_compose::jobs;
 use shoal_node_core_compose::progress::{Observation, State, Watched, observe};
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// After a failure that ends a deploy, for its dependents to be reported as held back. An outage may last meanwhile.
 const FAILURE_DELAY: Duration = Duration::from_secs(3);
@@ -157,13 +157,12 @@ impl Applier<'_> {
                 explanation => explanations.push(explanation?),
             }
         }
-        let now = Timestamp::from_unix_nanos(time::OffsetDateTime::now_utc().unix_timestamp_nanos());
         Ok(Observation {
             services,
             tasks,
             explanations,
             elapsed: began.elapsed(),
-            now,
+            now: self.host.now(),
         })
     }
 }

@@ -189,10 +189,12 @@ impl Applier<'_> {
                     .await?;
                 return Ok(Vec::new());
             }
-            (Action::Retry, Some(service), _) if is_paused(service) && service.previous_spec.is_some() => {
+            (Action::Retry, Some(service), _)
+                if is_paused(service) && self.allows_previous(service).await? =>
+            {
                 match api::roll_back(client, service, &[]).await {
                     // The previous spec has other data, and must not run even for a moment.
-                    Err(error) if api::needs_confirmation(&error) => {}
+                    Err(error) if api::needs_confirmation(&error) || api::doubts_previous(&error) => {}
                     result => result?,
                 }
                 service
@@ -216,7 +218,7 @@ fn record_plan(plan: &mut Plan<'_>, cluster: &Cluster, checkpoint: &mut Checkpoi
         if !checkpoint.planned.contains_key(&step.spec.name) {
             differences::add_step(&mut checkpoint.differences, step, cluster);
         }
-        let version = step.deployed.map_or(0, |old| old.meta.version.index);
+        let version = step.deployed.map_or(0, count_of_writes);
         let before = *checkpoint
             .planned
             .entry(step.spec.name.clone())
@@ -234,6 +236,15 @@ fn record_plan(plan: &mut Plan<'_>, cluster: &Cluster, checkpoint: &mut Checkpoi
         }
     }
     checkpoint.planned.len() + checkpoint.pruned.len() > known
+}
+
+/// A job's new run is no new version.
+fn count_of_writes(service: &Service) -> u64 {
+    let runs = service
+        .job_status
+        .as_ref()
+        .map_or(0, |job| job.job_iteration.index);
+    service.meta.version.index + runs
 }
 
 fn resources(stack: &Stack, cluster: &Cluster) -> Result<Vec<Resource>> {

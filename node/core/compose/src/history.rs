@@ -2,6 +2,7 @@
 //!
 //! Each function takes the revisions of one stack, oldest first. A revision is good if it succeeded and still has its services.
 
+use crate::jobs::runs_once;
 use crate::version::{Live, find, has_same_containers, is_same};
 use crate::{Finding, differences, revision};
 use shoal_api_types::swarm::{Differences, RevisionKind, RevisionOutcome, Service};
@@ -50,7 +51,7 @@ pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> boo
     }
     // The rest of a failed revision does not become good because another service was changed.
     let after_failure = revisions.last().is_some_and(|newest| !serves_good(newest));
-    let is_suspect = |now: &&Live| now.is_unproven() && (after_failure || has_drifted(known, now));
+    let is_suspect = |now: &&Live| is_in_doubt(&revisions, now) && (after_failure || has_drifted(known, now));
     let failed: Vec<String> = live
         .iter()
         .filter(is_suspect)
@@ -62,17 +63,18 @@ pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> boo
         let old = find(known, name).map(|old| &old.spec);
         differences::add(&mut made, old, now.map(|now| &now.service.spec));
     }
+    let (outcome, services) = match failed.is_empty() {
+        true => (RevisionOutcome::Succeeded, proven(&revisions, live)),
+        false => (RevisionOutcome::Failed, snapshot(live)),
+    };
     revisions.push(Revision {
         number: next_number(&revisions),
         kind: RevisionKind::Found,
-        outcome: match failed.is_empty() {
-            true => RevisionOutcome::Succeeded,
-            false => RevisionOutcome::Failed,
-        },
+        outcome,
         changed,
         failed,
         differences: made,
-        services: snapshot(live),
+        services,
         ..Revision::default()
     });
     revisions
@@ -80,7 +82,8 @@ pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> boo
 
 /// Scaling, restarts and moves make no revision.
 fn has_drifted(known: &[ServiceVersion], now: &Live) -> bool {
-    find(known, now.name()).is_none_or(|old| {
+    // A good revision omits a service that has never worked.
+    find(known, now.name()).map_or(known.is_empty() || !now.is_failing, |old| {
         old.spec.labels.get(revision::LABEL) != now.service.spec.labels.get(revision::LABEL)
             || !has_same_containers(old, &now.version())
     })
@@ -108,7 +111,13 @@ pub fn serving(revisions: &[Revision], live: &[Live]) -> Option<u64> {
         RevisionOutcome::Returned => newest.restored,
         _ => Some(newest.number),
     };
-    number.filter(|_| drift(revisions, live).is_empty())
+    // The return of named services leaves what an earlier failure has done to the others.
+    let is_deployed = |old: &ServiceVersion| {
+        let now = find(&newest.services, &old.spec.name);
+        runs_once(&old.spec) || now.is_some_and(|now| has_same_containers(old, now))
+    };
+    let good = revisions.iter().find(|it| Some(it.number) == number)?;
+    number.filter(|_| good.services.iter().all(is_deployed) && drift(revisions, live).is_empty())
 }
 
 pub fn next_number(revisions: &[Revision]) -> u64 {
@@ -120,12 +129,19 @@ pub fn fallback(revisions: &[Revision], live: &[Live]) -> Target {
     let Some(good) = revisions.iter().rfind(|revision| is_good(revision)) else {
         return Target::default();
     };
+    let is_served = revisions.last().is_some_and(serves_good);
+    // A return leaves jobs, and the services that its deploy did not select.
+    let version = |old: &ServiceVersion| {
+        let now = live.iter().find(|now| now.name() == old.spec.name);
+        let now = now
+            .filter(|now| is_served && !now.is_unproven())
+            .map(Live::version);
+        now.filter(|now| has_same_containers(old, now))
+            .unwrap_or_else(|| old.clone())
+    };
     Target {
         number: Some(good.number),
-        services: match revisions.last().is_some_and(serves_good) {
-            true => snapshot(live),
-            false => good.services.clone(),
-        },
+        services: good.services.iter().map(version).collect(),
         ..Target::default()
     }
 }
@@ -225,18 +241,34 @@ pub fn finish(revisions: &mut Vec<Revision>, outcome: RevisionOutcome, live: &[L
         return;
     };
     let was_good = earlier.last().is_some_and(is_good);
-    let good = earlier.iter().rfind(|revision| is_good(revision));
-    // A deploy of named services says nothing about another one that had failed before.
-    let proven = |now: &Live| {
-        let old = good.filter(|_| outcome == RevisionOutcome::Succeeded && now.is_unproven());
-        let old = old.and_then(|good| find(&good.services, now.name()));
-        old.cloned().unwrap_or_else(|| now.version())
-    };
-    match was_good && newest.changed.is_empty() {
-        true => end(newest, RevisionOutcome::Unchanged, Vec::new()),
-        false => end(newest, outcome, bounded(live.iter().map(proven).collect())),
+    match outcome {
+        _ if was_good && newest.changed.is_empty() => end(newest, RevisionOutcome::Unchanged, Vec::new()),
+        RevisionOutcome::Succeeded => end(newest, outcome, proven(earlier, live)),
+        _ => end(newest, outcome, snapshot(live)),
     }
     expire(revisions);
+}
+
+/// The versions of a new good revision. A service that an earlier failure has left, and that the command did not wait for, has
+/// that of the last good one, or none.
+fn proven(earlier: &[Revision], live: &[Live]) -> Vec<ServiceVersion> {
+    let version = |now: &Live| match is_in_doubt(earlier, now) {
+        true => last_good_version(earlier, now).cloned(),
+        false => Some(now.version()),
+    };
+    bounded(live.iter().filter_map(version).collect())
+}
+
+/// Whether the service's version is not known to work. A stack without a history has nothing better to return to.
+fn is_in_doubt(earlier: &[Revision], now: &Live) -> bool {
+    let has_worked =
+        || last_good_version(earlier, now).is_some_and(|old| has_same_containers(old, &now.version()));
+    now.is_unproven() || (now.is_failing && !earlier.is_empty() && !has_worked())
+}
+
+fn last_good_version<'a>(revisions: &'a [Revision], now: &Live) -> Option<&'a ServiceVersion> {
+    let good = revisions.iter().rfind(|revision| is_good(revision))?;
+    find(&good.services, now.name())
 }
 
 fn end(revision: &mut Revision, outcome: RevisionOutcome, services: Vec<ServiceVersion>) {

@@ -10,7 +10,7 @@ use shoal_api_types::swarm::{
 };
 use shoal_node_core_cluster::status::text::{self, Cause};
 use shoal_node_core_cluster::status::{Progress, Replica, has_attempt_limit, is_blocked};
-use shoal_node_core_host::task::shared_network;
+use shoal_node_core_host::task::{shared_network, start};
 use shoal_node_core_schedule::cron;
 use shoal_node_core_schedule::depends::{self, Condition};
 use shoal_raft_objects::{self as stored, NodeId, TaskId, TaskState};
@@ -88,6 +88,7 @@ pub struct Watched {
     pending_since: Option<Duration>,
     failing_since: Option<Duration>,
     idle_since: Option<Duration>,
+    waiting_since: Option<Duration>,
     is_stalled: bool,
 }
 
@@ -109,6 +110,9 @@ pub fn observe(watched: &mut [Watched], seen: &Observation) {
             && one.excused.as_ref().is_none_or(BTreeSet::is_empty)
             && one.crashed.is_empty()
     });
+    let is_busy =
+        |one: &Watched| matches!(one.state, State::Starting | State::Crashing) && one.failing_since.is_none();
+    let any_is_busy = watched.iter().any(is_busy);
     for one in watched.iter_mut().filter(|one| !one.state.is_failure()) {
         let (state, text) = match seen
             .services
@@ -117,7 +121,11 @@ pub fn observe(watched: &mut [Watched], seen: &Observation) {
         {
             Some(service) if service.stopped => (State::Failed, STOPPED.into()),
             Some(service) if one.is_superseded(service) => (State::Failed, SUPERSEDED.into()),
-            Some(service) => held(service, seen, &failed).unwrap_or_else(|| one.judge(service, seen, excuse)),
+            Some(service) => {
+                let verdict =
+                    held(service, seen, &failed).unwrap_or_else(|| one.judge(service, seen, excuse));
+                one.limit_wait(service, verdict, any_is_busy, seen.elapsed)
+            }
             None => (State::Failed, REMOVED.into()),
         };
         let lasted = lasted(&mut one.failing_since, state.is_failure(), seen.elapsed);
@@ -144,6 +152,7 @@ impl Watched {
             pending_since: None,
             failing_since: None,
             idle_since: None,
+            waiting_since: None,
             is_stalled: false,
         }
     }
@@ -200,6 +209,26 @@ impl Watched {
         service.spec.name == self.name
             && !self.state.is_final()
             && (self.is_stalled || !dependencies(&service.spec).is_empty())
+    }
+
+    /// A dependency that is not watched may keep crashing, and nothing else would end the wait for it.
+    fn limit_wait(
+        &mut self,
+        service: &Service,
+        (state, text): (State, String),
+        any_is_busy: bool,
+        now: Duration,
+    ) -> (State, String) {
+        let waited = lasted(
+            &mut self.waiting_since,
+            state == State::Waiting && !any_is_busy,
+            now,
+        );
+        let limit = start::progress_deadline(&service.spec.labels, &service.spec.task_template);
+        match limit.is_ok_and(|limit| !limit.is_zero() && waited >= limit) {
+            true => (State::Failed, format!("still {text} at its progress deadline")),
+            false => (state, text),
+        }
     }
 
     fn judge(&mut self, service: &Service, seen: &Observation, excuse: bool) -> (State, String) {

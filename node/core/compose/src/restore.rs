@@ -2,6 +2,7 @@
 
 use crate::jobs::runs_once;
 use crate::placement::{constraints, constraints_mut};
+use crate::replicas::update_state;
 use crate::stack::{needs, sort_by_dependencies};
 use crate::version::{Live, exact_image, find, has_same_image, is_same, set_image};
 use crate::{Finding, Findings, removal, undo};
@@ -9,8 +10,9 @@ use shoal_api_types::labels::{ServiceOptions, Shared};
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{Service, ServiceSpec, Task, VolumeRecord};
 use shoal_node_core_cluster::data::groups;
-use shoal_raft_objects::{ServiceVersion, image_of};
-use std::collections::BTreeSet;
+use shoal_node_core_cluster::status::text;
+use shoal_raft_objects::{self as stored, ServiceImage, ServiceVersion, image_of};
+use std::collections::{BTreeMap, BTreeSet};
 
 const PIN: &str = "node.id==";
 
@@ -19,6 +21,8 @@ pub struct Restoration<'a> {
     /// Dependencies first.
     pub writes: Vec<Write<'a>>,
     pub removed: Vec<&'a Service>,
+    /// Services that have the earlier version already, but not yet all its tasks.
+    pub under_way: Vec<&'a Service>,
     /// Jobs that would otherwise run unattended, once their dependencies are met.
     pub stopped: Vec<&'a Service>,
     /// Services that keep the failed version until the user confirms, with the reason.
@@ -31,6 +35,8 @@ pub struct Write<'a> {
     pub deployed: Option<&'a Service>,
     pub spec: ServiceSpec,
     pub login: &'a str,
+    /// It is part of a return, which must not wait for a job that has failed or is stopped.
+    is_return: bool,
 }
 
 impl Write<'_> {
@@ -38,6 +44,11 @@ impl Write<'_> {
     pub fn is_previous(&self) -> bool {
         self.deployed
             .is_some_and(|old| old.previous_spec.as_ref() == Some(&self.spec))
+    }
+
+    /// Whether the daemon is to roll it out as a rollback, which waits for no dependency.
+    pub fn is_rollback(&self) -> bool {
+        self.is_return || self.is_previous()
     }
 }
 
@@ -48,6 +59,8 @@ pub struct Failure<'a> {
     /// All of the stack's, also those that have ended.
     pub tasks: &'a [Task],
     pub records: &'a [VolumeRecord],
+    /// [`with_other_image`] at its start. The tasks of a pruned service are gone, and show nothing.
+    pub had_other_image: &'a BTreeSet<String>,
 }
 
 /// For `stack rollback`. Services that the target lacks stay, since they may have data.
@@ -56,7 +69,10 @@ pub fn rollback<'a>(live: &'a [Live], target: &'a [ServiceVersion], may_create: 
     let mut earlier = Vec::new();
     for now in live {
         match find(target, now.name()) {
-            Some(version) => earlier.extend(spec_for(now, version).map(|spec| (&now.service, spec))),
+            Some(version) => match spec_for(now, version) {
+                Some(spec) => earlier.push((&now.service, spec)),
+                None => plan.keep(now),
+            },
             None => plan.note(now.name(), "stays, because it has no previous version"),
         }
     }
@@ -81,12 +97,16 @@ pub fn after_failure<'a>(
     failure: &Failure<'_>,
 ) -> Restoration<'a> {
     let mut plan = Restoration::default();
-    let (mut earlier, mut added) = (Vec::new(), Vec::new());
+    let (mut earlier, mut added, mut waiting) = (Vec::new(), Vec::new(), Vec::new());
     for now in live.iter().filter(|now| failure.scope.contains(now.name())) {
         let (service, version) = (&now.service, find(target, now.name()));
         let spec = version.and_then(|version| spec_for(now, version));
         match (version, spec) {
-            (Some(_), None) => {}
+            // The deploy was to repair it, and its update waits for a dependency that has failed.
+            (Some(_), None) if is_held(service) && !failure.has_exclusive_data(&service.spec) => {
+                waiting.push(now)
+            }
+            (Some(_), None) => plan.keep(now),
             _ if runs_once(&service.spec) && failure.has_run(service) => {
                 plan.note(now.name(), "this job has run, and its changes to data remain");
             }
@@ -120,17 +140,42 @@ pub fn after_failure<'a>(
     staying.retain(|service| plan.removed.iter().all(|removed| removed.id != service.id));
     for version in missing(live, target).filter(|version| failure.scope.contains(&version.spec.name)) {
         let name = &version.spec.name;
-        match obstacle(version, &staying, target) {
+        let is_newer = failure.had_other_image.contains(name) && failure.has_exclusive_data(&version.spec);
+        let danger = is_newer.then(|| "another image may have run on its data".into());
+        match obstacle(version, &staying, target).or(danger) {
             None => plan.create(version),
             Some(why) => plan
                 .held
                 .push(Finding::new(name, format!("stays removed, because {why}"))),
         }
     }
-    plan.complete(&staying, earlier, target)
+    plan = plan.complete(&staying, earlier, target);
+    plan.writes.extend(waiting.into_iter().map(|now| Write {
+        deployed: Some(&now.service),
+        spec: now.service.spec.clone(),
+        login: &now.login.0,
+        is_return: true,
+    }));
+    for write in &mut plan.writes {
+        write.is_return = write.deployed.is_some();
+    }
+    plan
+}
+
+/// The services whose image is not the target's, as after a failure that stayed.
+pub fn with_other_image(live: &[Live], target: &[ServiceVersion]) -> BTreeSet<String> {
+    let differs =
+        |now: &&Live| find(target, now.name()).is_some_and(|old| !has_same_image(old, &now.version()));
+    live.iter().filter(differs).map(|now| now.name().into()).collect()
 }
 
 impl<'a> Restoration<'a> {
+    fn keep(&mut self, now: &'a Live) {
+        if !now.service.stopped && matches!(update_state(&now.service), "updating" | "rollback_started") {
+            self.under_way.push(&now.service);
+        }
+    }
+
     fn note(&mut self, name: &str, message: impl std::fmt::Display) {
         self.findings.notes.insert(Finding::new(name, message));
     }
@@ -142,6 +187,7 @@ impl<'a> Restoration<'a> {
             deployed: None,
             spec,
             login: &version.login.0,
+            is_return: false,
         });
     }
 
@@ -159,6 +205,7 @@ impl<'a> Restoration<'a> {
             deployed: Some(undo.service),
             login: find(target, &undo.spec.name).map_or("", |version| &version.login.0),
             spec: undo.spec,
+            is_return: false,
         }));
         // The daemon refuses a cycle.
         let _ = sort_by_dependencies(&mut self.writes, |write| &write.spec);
@@ -167,15 +214,41 @@ impl<'a> Restoration<'a> {
 }
 
 impl Failure<'_> {
+    /// Whether the service's previous spec may start unasked.
+    pub fn allows_previous(&self, now: &Live) -> bool {
+        now.previous()
+            .is_some_and(|previous| self.danger(now, &previous).is_none())
+    }
+
     fn danger(&self, now: &Live, version: &ServiceVersion) -> Option<&'static str> {
         let spec = &now.service.spec;
         if written_data(spec) != written_data(&version.spec) {
             return Some("its volumes have changed");
         }
-        (!has_same_image(&now.version(), version)
-            && self.has_exclusive_data(spec)
-            && self.has_run(&now.service))
-        .then_some("its new image has run on its data")
+        if has_same_image(&now.version(), version) || !self.has_exclusive_data(spec) {
+            return None;
+        }
+        // The image that has run may be that of an earlier failed deploy.
+        let mut own: Vec<&Task> = self
+            .tasks
+            .iter()
+            .filter(|task| task.service_id == now.service.id)
+            .collect();
+        own.sort_by_key(|task| task.meta.created_at);
+        let started = own.iter().filter(|task| has_started(task));
+        let last: BTreeMap<_, _> = started.map(|task| ((task.slot, &task.node_id), task)).collect();
+        if last.values().any(|task| !has_image(task, version)) {
+            Some("its new image has run on its data")
+        } else if own.is_empty() {
+            None
+        } else if last.is_empty() {
+            // The cluster keeps few ended tasks.
+            Some("its new image may have run on its data")
+        } else {
+            // Until the update pauses, its task can start between this decision and the write.
+            let may_start = !now.service.stopped && !update_state(&now.service).ends_with("paused");
+            may_start.then_some("its new image is about to start on its data")
+        }
     }
 
     fn has_exclusive_data(&self, spec: &ServiceSpec) -> bool {
@@ -190,20 +263,52 @@ impl Failure<'_> {
             && (!written_data(spec).is_empty() || self.records.iter().any(is_generated))
     }
 
-    /// Whether a task of the service's present image and run has been started, or is about to be.
+    /// Whether a task of the job's present image and run has been started, or is about to be.
     fn has_run(&self, service: &Service) -> bool {
         let template = &service.spec.task_template;
         self.tasks.iter().any(|task| {
-            let has_started = match task.status.state.as_str() {
-                "starting" | "running" | "complete" | "failed" | "orphaned" => true,
-                "shutdown" => task.status.container_status.is_some(),
-                _ => false,
-            };
-            has_started
+            has_started(task)
                 && task.service_id == service.id
                 && image_of(&task.spec) == image_of(template)
-                && (!runs_once(&service.spec) || task.spec.force_update == template.force_update)
+                && task.spec.force_update == template.force_update
         })
+    }
+}
+
+fn is_held(service: &Service) -> bool {
+    !service.stopped && service.update_status.as_ref().is_some_and(|status| status.held)
+}
+
+/// Whether its program has been started, or is about to be.
+fn has_started(task: &Task) -> bool {
+    let status = &task.status;
+    match status.state.as_str() {
+        "starting" | "running" | "complete" | "orphaned" => true,
+        "shutdown" => status.container_status.is_some(),
+        "failed" => !text::never_ran(&stored::Task {
+            status: stored::TaskStatus {
+                state: stored::TaskState::Failed,
+                message: status.message.clone(),
+                err: status.err.clone(),
+                ..Default::default()
+            },
+            ..Default::default()
+        }),
+        _ => false,
+    }
+}
+
+fn has_image(task: &Task, version: &ServiceVersion) -> bool {
+    let shown = task.resolved_image.iter().map(|it| it.image.as_str());
+    let own: Vec<&str> = shown.filter(|it| !it.is_empty()).collect();
+    let (name, exact) = (image_of(&task.spec), exact_image(version));
+    match version.image.as_deref().and_then(ServiceImage::resolved) {
+        Some(image) if !own.is_empty() => image.references().any(|it| own.contains(&it)),
+        _ => {
+            name == exact
+                || name == image_of(&version.spec.task_template)
+                || own.iter().any(|it| exact.ends_with(it))
+        }
     }
 }
 

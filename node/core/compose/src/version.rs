@@ -8,13 +8,15 @@ use shoal_api_types::swarm::{Service, ServiceSpec};
 use shoal_raft_objects::{Concealed, ServiceImage, ServiceVersion, image_of};
 use std::sync::Arc;
 
-/// A service with what the API does not show. Only the leader knows the images and the login.
+/// A service with what the API does not show. Only the leader knows more than `service`.
 #[derive(Default)]
 pub struct Live {
     pub service: Service,
     pub image: Option<Arc<ServiceImage>>,
     pub previous_image: Option<Arc<ServiceImage>>,
     pub login: Concealed,
+    /// It does not run as specified or keeps crashing, or it is a job that has not completed.
+    pub is_failing: bool,
 }
 
 impl From<Service> for Live {

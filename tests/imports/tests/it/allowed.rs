@@ -636,6 +636,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "raft-log",
             "raft-consensus",
             "node-core-cluster",
+            "node-core-host",
         ],
     ),
     ("tests-harness", &[]),

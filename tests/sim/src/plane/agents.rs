@@ -4,12 +4,14 @@
 //! as soon as it runs, `crash:SECONDS` fails after so long, `once` (and `once:SECONDS`) ends well after so long,
 //! `flaky` fails by chance, `slow` takes ten seconds to prepare, `unhealthy` starts and never runs, `lingering` takes
 //! three seconds to stop, `unstartable` is prepared but cannot be started, `only-n1` crashes on other nodes.
-//! Each node takes ten seconds to download `large`, and none can download `missing`.
+//! Each node takes ten seconds to download `large`, and none can download `missing`. `unready:SECONDS` is `unhealthy` until its node
+//! gives up after so long. A suffix, as in `once:2-v7`, only makes another image.
 
 use crate::plane::dice::Dice;
 use crate::plane::disk::{Disk, mounts};
 use shoal_node_core_cluster::assignments::Change;
 use shoal_node_core_cluster::lease;
+use shoal_node_core_host::task::start::NEVER_HEALTHY;
 use shoal_raft_objects::task::{ContainerStatus, Fetched};
 use shoal_raft_objects::{NodeId, Task, TaskId, TaskState, TaskStatus, Time, image_of};
 use shoal_raft_store::State;
@@ -178,7 +180,7 @@ impl Agent {
             if let Some(order) = held.order.take_if(|order| arrival(order) <= now) {
                 held.fetched = Some(Box::new(Fetched {
                     version: order.meta.version,
-                    error: (image_of(&order.spec) == "missing").then(|| "No such image".into()),
+                    error: (behaviour(&order).0 == "missing").then(|| "No such image".into()),
                 }));
                 self.unsent.insert(id.clone(), status(held, now));
             }
@@ -288,11 +290,17 @@ fn has_container(state: TaskState) -> bool {
     (TaskState::Starting..=TaskState::Running).contains(&state)
 }
 
+fn behaviour(task: &Task) -> (&str, Duration) {
+    let image = image_of(&task.spec);
+    let (kind, tag) = image.split_once(':').unwrap_or((image, "0"));
+    let seconds = tag.split_once('-').map_or(tag, |(seconds, _)| seconds);
+    (kind, Duration::from_secs(seconds.parse().unwrap_or(0)))
+}
+
 /// The next state and how long the one after it lies ahead; `None` while nothing happens by itself.
 fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
     let task = held.task.clone();
-    let image = task.spec.container_spec.as_ref().map_or("", |c| &c.image);
-    let (kind, seconds) = image.split_once(':').unwrap_or((image, "0"));
+    let (kind, seconds) = behaviour(&task);
     let kind = match kind {
         "only-n1" if task.node_id.as_str() != "n1" => "crash",
         kind => kind,
@@ -302,7 +310,6 @@ fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
         let extra = if kind == "lingering" { 3 } else { 0 };
         return Some((held.state, Duration::from_secs(extra) + dice.millis(1, 40)));
     }
-    let seconds = Duration::from_secs(seconds.parse().unwrap_or(0));
     let soon = |dice: &mut Dice| dice.millis(1, 40);
     Some(match held.state {
         state if state.is_terminal() => return None,
@@ -317,7 +324,9 @@ fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
         TaskState::Preparing => (TaskState::Ready, Duration::ZERO),
         TaskState::Ready if held.task.desired < TaskState::Running => return None,
         TaskState::Ready if kind == "unstartable" => (TaskState::Failed, Duration::ZERO),
+        TaskState::Ready if kind == "unready" => (TaskState::Starting, seconds),
         TaskState::Ready => (TaskState::Starting, soon(dice)),
+        TaskState::Starting if kind == "unready" => (TaskState::Failed, Duration::ZERO),
         TaskState::Starting if kind == "unhealthy" => return None,
         TaskState::Starting => {
             let after = match kind {
@@ -347,9 +356,10 @@ fn status(held: &Held, now: Time) -> TaskStatus {
         TaskState::Running => ("started", ""),
         TaskState::Complete => ("finished", ""),
         TaskState::Shutdown => ("shutdown", ""),
-        TaskState::Failed if image_of(&held.task.spec) == "unstartable" => {
+        TaskState::Failed if behaviour(&held.task).0 == "unstartable" => {
             ("starting", "starting container failed: invalid argument")
         }
+        TaskState::Failed if behaviour(&held.task).0 == "unready" => ("starting", NEVER_HEALTHY),
         TaskState::Failed => ("started", "task: non-zero exit (1)"),
         TaskState::Rejected => ("preparing", "No such image"),
         _ => ("", ""),

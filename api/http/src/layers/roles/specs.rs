@@ -126,6 +126,11 @@ impl Judge<'_> {
     }
 
     async fn update_service(self, request: &mut Request, stored: Service) -> Result<(), Stop> {
+        // It would release a version that waits for its migration.
+        let as_rollback = Params::of(request.uri()).flag("asRollback");
+        if as_rollback && self.grant.role < Role::Deployer {
+            return Err(Denied("asRollback needs the deployer role".into()).into());
+        }
         let version = version_of(request);
         let mut spec = take_service(request).await?;
         let operated = operate::update(self.grant, &stored.spec, &spec, |spec| {
@@ -136,7 +141,7 @@ impl Judge<'_> {
         } else {
             match (self.deploy(&mut spec, Some(&stored.spec)).await, operated) {
                 // A deployer is also an operator of the services that only an admin may change.
-                (Err(Stop::Denied(_)), Ok(operated)) => spec = operated,
+                (Err(Stop::Denied(_)), Ok(operated)) if !as_rollback => spec = operated,
                 (deployed, _) => deployed?,
             }
         }

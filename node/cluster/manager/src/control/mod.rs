@@ -16,7 +16,7 @@ mod node;
 mod project_files;
 mod saved_stack;
 mod secrets_and_configs;
-mod service;
+pub(crate) mod service;
 mod service_actions;
 mod stacks;
 mod standbys;

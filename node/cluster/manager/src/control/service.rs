@@ -22,7 +22,7 @@ use shoal_node_core_ingress as ingress;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
-    Endpoint, FeatureLevel, Kind, Service, ServiceId, ServiceSpec, UpdateStatus, Write,
+    Endpoint, FeatureLevel, Kind, Service, ServiceId, ServiceSpec, Time, UpdateStatus, Write,
 };
 use std::sync::Arc;
 
@@ -278,7 +278,12 @@ impl Control {
                         object: changed.into(),
                     });
                 }
-                keep_working_spec(&state, &service, &mut changed, self.manager.ledger.now().clock);
+                match options.as_rollback {
+                    true => changed.update_status = rollback_status(&changed.spec, crate::ids::now()),
+                    false => {
+                        keep_working_spec(&state, &service, &mut changed, self.manager.ledger.now().clock)
+                    }
+                }
             }
             // The specs are exchanged here, under the same version check; the client's own copy may be older.
             "previous" => {
@@ -305,13 +310,7 @@ impl Control {
                 service_actions::prepare_rollback(&state, &service, &mut changed.spec)?;
                 changed.image =
                     deploy::carried_over(&service.image_after(&changed.spec, service.previous_image.clone()));
-                // A job has no rolling update that would ever complete the rollback.
-                changed.update_status = (!changed.spec.mode.is_job()).then(|| UpdateStatus {
-                    state: UpdateState::RollbackStarted,
-                    started_at: Some(crate::ids::now()),
-                    message: "manually requested rollback".into(),
-                    ..Default::default()
-                });
+                changed.update_status = rollback_status(&changed.spec, crate::ids::now());
             }
             other => return Err(Error::invalid(format!("unrecognized rollback option {other}"))),
         }
@@ -336,6 +335,16 @@ impl Control {
             retry += 1;
         }
     }
+}
+
+/// None for a job, which has no rolling update that would ever complete the rollback.
+pub fn rollback_status(spec: &ServiceSpec, now: Time) -> Option<UpdateStatus> {
+    (!spec.mode.is_job()).then(|| UpdateStatus {
+        state: UpdateState::RollbackStarted,
+        started_at: Some(now),
+        message: "manually requested rollback".into(),
+        ..Default::default()
+    })
 }
 
 /// Only its own request confirms a rollback. The previous spec's label was about the data as it was then.
@@ -368,7 +377,7 @@ fn differs_only_in_credentials_or_replicas(old: &ServiceSpec, new: &ServiceSpec)
 }
 
 /// A job that is to do something else, or another number of times, does it: a run of a job is told by `force_update`.
-fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
+pub fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
     // A scheduled job waits for its time.
     if !new.mode.is_job() || shoal_node_core_schedule::cron::is_scheduled(new) {
         return;

@@ -1,16 +1,16 @@
 //! The leader's loop that applies each revision that has not ended, and forgets removed stacks.
 
 use super::host::{Leader, change_applying};
-use super::store;
+use super::{record, store};
 use crate::manager::Manager;
 use futures_util::FutureExt;
 use serde::Deserialize;
 use shoal_api_types::swarm::{RevisionOutcome, StackChange};
 use shoal_node_core_compose::STACK_LABEL;
-use shoal_node_core_compose::history::{self, Target};
-use shoal_node_stacks::{Checkpoint, Deploy, Ending, Rollback, api};
+use shoal_node_core_compose::history::Target;
+use shoal_node_stacks::{Applier, Checkpoint, Deploy, Ending, Rollback, api};
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Concealed, Revision, RevisionId};
+use shoal_raft_objects::{Revision, RevisionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -75,20 +75,13 @@ async fn complete(manager: &Arc<Manager>, revision: &Revision) {
         outcome: RevisionOutcome::Failed,
         changed: revision.changed.clone(),
         failed: Vec::new(),
+        awaited: Vec::new(),
         result: Err(format!(
             "could not apply revision {number} of stack {stack}: {}",
             api::message(&error)
         )),
     });
-    let finish = |state: &State, _: &Revision| {
-        let mut revisions = store::revisions(state, stack);
-        if let Some(own) = revisions.last_mut() {
-            (own.changed, own.failed) = (ending.changed.clone(), ending.failed.clone());
-            own.result = Some(ending.result.clone().map(Concealed).map_err(Concealed));
-        }
-        history::finish(&mut revisions, ending.outcome, &store::live(state, stack));
-        store::replace(state, stack, revisions)
-    };
+    let finish = |state: &State, _: &Revision| record::finish(state, stack, &ending);
     if change_applying(manager, &revision.id, finish).await {
         tracing::info!(stack, number, outcome = ?ending.outcome, "applied a stack's revision");
     }
@@ -96,11 +89,20 @@ async fn complete(manager: &Arc<Manager>, revision: &Revision) {
 
 async fn apply(manager: &Arc<Manager>, revision: &Revision) -> anyhow::Result<Ending> {
     let change: StackChange = serde_json::from_str(&revision.request.0)?;
+    let leader = Leader::new(manager, &revision.stack, &change, Some(revision.id.clone()))?;
+    resume(&leader.applier(), revision, &change).await
+}
+
+/// Applies the revision from its checkpoint. `change` is its request.
+pub async fn resume(
+    applier: &Applier<'_>,
+    revision: &Revision,
+    change: &StackChange,
+) -> anyhow::Result<Ending> {
     let checkpoint = match revision.checkpoint.0.as_str() {
         "" => Checkpoint::default(),
         text => serde_json::from_str(text)?,
     };
-    let leader = Leader::new(manager, &revision.stack, &change, Some(revision.id.clone()))?;
     let target = Target {
         number: revision.restored,
         services: revision.services.clone(),
@@ -113,8 +115,8 @@ async fn apply(manager: &Arc<Manager>, revision: &Revision) -> anyhow::Result<En
     };
     Ok(
         match change.deploy.as_ref().map(Deploy::deserialize).transpose()? {
-            Some(deploy) => leader.applier().deploy(&deploy, &target, checkpoint).await,
-            None => leader.applier().roll_back(&rollback, checkpoint).await,
+            Some(deploy) => applier.deploy(&deploy, &target, checkpoint).await,
+            None => applier.roll_back(&rollback, checkpoint).await,
         },
     )
 }

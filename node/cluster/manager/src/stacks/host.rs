@@ -1,6 +1,6 @@
 //! Connects the applier to the leader's state and to this daemon's API.
 
-use super::store;
+use super::{record, store};
 use crate::manager::Manager;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
@@ -10,7 +10,7 @@ use shoal_api_types::swarm::{OutputLine, RevisionOutcome, StackChange};
 use shoal_node_core_compose::Live;
 use shoal_node_stacks::{Applier, Checkpoint, Host};
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Concealed, Revision, RevisionId, Write};
+use shoal_raft_objects::{Revision, RevisionId, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,18 +74,10 @@ impl Host for Leader {
     }
 
     fn save(&self, checkpoint: &Checkpoint) -> LocalBoxFuture<'_, ()> {
-        let text = serde_json::to_string(checkpoint).unwrap_or_default();
-        let (changed, differences) = (checkpoint.changed(), checkpoint.differences.clone());
+        let checkpoint = checkpoint.clone();
         Box::pin(async move {
             let Some(id) = &self.revision else { return };
-            let with_checkpoint = |_: &State, revision: &Revision| {
-                vec![store::update(Revision {
-                    checkpoint: Concealed(text.clone()),
-                    changed: changed.clone(),
-                    differences: differences.clone(),
-                    ..revision.clone()
-                })]
-            };
+            let with_checkpoint = |_: &State, it: &Revision| vec![record::advance(it, &checkpoint)];
             // No write may follow once another command has taken over. The leader's loop drops this future.
             if !change_applying(&self.manager, id, with_checkpoint).await {
                 std::future::pending::<()>().await;

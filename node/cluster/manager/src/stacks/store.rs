@@ -15,7 +15,7 @@ use std::time::Duration;
 const STEADY_TIME: Duration = Duration::from_secs(60);
 
 /// Oldest first.
-pub(crate) fn revisions(state: &State, stack: &str) -> Vec<Revision> {
+pub fn revisions(state: &State, stack: &str) -> Vec<Revision> {
     let mut all: Vec<Revision> = state
         .revisions()
         .named(stack)
@@ -27,7 +27,7 @@ pub(crate) fn revisions(state: &State, stack: &str) -> Vec<Revision> {
 }
 
 /// The stack's services, without the temporary ones of `stack run`.
-pub(crate) fn live(state: &State, stack: &str) -> Vec<Live> {
+pub fn live(state: &State, stack: &str) -> Vec<Live> {
     let own = state.services().iter().filter(|service| {
         service
             .spec
@@ -48,30 +48,40 @@ pub(crate) fn live(state: &State, stack: &str) -> Vec<Live> {
                 .cloned()
                 .unwrap_or_default(),
         ),
+        is_failing: is_failing(state, service),
     })
     .collect()
 }
 
-/// The revisions as a change that begins at `now` finds them, and the services.
-pub(super) fn settled(state: &State, stack: &str, now: Time) -> (Vec<Revision>, Vec<Live>) {
-    let live = live(state, stack);
-    let is_steady = |service: &Service| {
-        let is_new = |task: &Arc<Task>| {
-            task.status.state == TaskState::Running && now.since(task.meta.entered) < STEADY_TIME
-        };
-        let rollout = explain_at(state, service, now)
-            .rollout
-            .map(|rollout| rollout.state);
-        match rollout {
-            Some(RolloutState::Converged | RolloutState::Exited) => {
-                !state.tasks_of_service(&service.id).any(is_new)
-            }
-            other => other == Some(RolloutState::Scheduled),
-        }
+fn is_failing(state: &State, service: &Service) -> bool {
+    let has_failed = |task: &Arc<Task>| {
+        task.spec_version == service.spec_version
+            && matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
     };
+    let is_suspect = state.tasks_of_service(&service.id).any(has_failed);
+    let time = if is_suspect { STEADY_TIME } else { Duration::ZERO };
+    !has_run_for(state, service, time, state.clock())
+}
+
+/// Whether the service has been running as specified for `time`, or has completed.
+fn has_run_for(state: &State, service: &Service, time: Duration, now: Time) -> bool {
+    let is_new =
+        |task: &Arc<Task>| task.status.state == TaskState::Running && now.since(task.meta.entered) < time;
+    let rollout = explain_at(state, service, now).rollout;
+    rollout.is_some_and(|rollout| match rollout.state {
+        // A stop makes any service count as converged.
+        RolloutState::Converged if service.spec.mode.is_job() => rollout.completed >= rollout.wanted,
+        RolloutState::Converged | RolloutState::Exited => !state.tasks_of_service(&service.id).any(is_new),
+        other => other == RolloutState::Scheduled,
+    })
+}
+
+/// The revisions as a change that begins at `now` finds them, and the services.
+pub fn settled(state: &State, stack: &str, now: Time) -> (Vec<Revision>, Vec<Live>) {
+    let live = live(state, stack);
     let all_steady = || {
         let mut services = live.iter().filter_map(|now| state.service_named(now.name()));
-        services.all(|service| !service.stopped && is_steady(service))
+        services.all(|service| !service.stopped && has_run_for(state, service, STEADY_TIME, now))
     };
     (history::settle(&revisions(state, stack), &live, all_steady), live)
 }

@@ -1,20 +1,20 @@
 //! Checks a deploy or a rollback, and stores it as the stack's next revision.
 
 use super::host::Leader;
-use super::store;
+use super::{record, store};
 use crate::feature_level::{self, Scope};
 use crate::manager::Manager;
 use serde::Deserialize;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm::{
-    PlannedRequest, RevisionKind, STACK_CHANGE_BYTES_MAX, STACK_NOTES_MAX, StackChange, StackChangeResponse,
+    PlannedRequest, STACK_CHANGE_BYTES_MAX, STACK_NOTES_MAX, StackChange, StackChangeResponse,
 };
 use shoal_node_core_cluster::validate;
 use shoal_node_core_compose::history::{self, SERVICES_BYTES_MAX, Target};
 use shoal_node_core_compose::{Live, STACK_LABEL};
 use shoal_node_stacks::{Deploy, Rollback, api};
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Concealed, FeatureLevel, NetworkId, Revision};
+use shoal_raft_objects::{FeatureLevel, NetworkId};
 use std::sync::Arc;
 
 /// In bytes, of a token, a commit and a user's name.
@@ -35,13 +35,8 @@ pub(crate) async fn submit(
     })?;
     let ledger = &manager.ledger;
     let state = ledger.current().await?;
-    let stored = |state: &State| {
-        let mut own = state.revisions().named(stack);
-        own.find(|it| it.stack == stack && it.token.0 == change.token)
-            .map(|it| it.number)
-    };
     let response = |number, requests| Ok(StackChangeResponse { number, requests });
-    if let Some(number) = stored(&state) {
+    if let Some(number) = record::number(&state, stack, &change) {
         return response(number, Vec::new());
     }
     if change.rehearse || deploy.is_none() {
@@ -58,44 +53,10 @@ pub(crate) async fn submit(
     )
     .await?;
     let _turn = manager.stack_submissions.lock().await;
-    // Apart from the new revision, because each can fill most of an entry of the log.
-    let record_found = |state: &State| {
-        let (revisions, _) = store::settled(state, stack, ledger.now().clock);
-        let is_found = revisions.last().is_some_and(|it| it.kind == RevisionKind::Found);
-        match is_found && stored(state).is_none() {
-            true => Ok((store::replace(state, stack, revisions), ())),
-            false => Ok((Vec::new(), ())),
-        }
-    };
-    ledger.change(record_found).await?;
-    let append = |state: &State| {
-        if let Some(number) = stored(state) {
-            return Ok((Vec::new(), number));
-        }
-        let (mut revisions, live) = store::settled(state, stack, ledger.now().clock);
-        let (target, number) = (
-            target(stack, &revisions, &live, &change)?,
-            history::next_number(&revisions),
-        );
-        revisions.push(Revision {
-            number,
-            kind: match change.deploy {
-                Some(_) => RevisionKind::Deploy,
-                None => RevisionKind::Rollback,
-            },
-            author: change.author.user.clone(),
-            commit: change.commit.clone(),
-            notes: change.notes.clone(),
-            restored: target.number,
-            services: target.services,
-            token: Concealed(change.token.clone()),
-            request: Concealed(request.clone()),
-            ..Revision::default()
-        });
-        history::expire(&mut revisions);
-        Ok((store::replace(state, stack, revisions), number))
-    };
-    let number = ledger.change(append).await?;
+    let found = |state: &State| Ok((record::found(state, stack, &change, ledger.now().clock), ()));
+    ledger.change(found).await?;
+    let begin = |state: &State| record::begin(state, stack, &change, &request, ledger.now().clock);
+    let number = ledger.change(begin).await?;
     manager.stack_submitted.notify_one();
     response(number, Vec::new())
 }
@@ -142,15 +103,6 @@ fn read(stack: &str, change: &StackChange, bytes: usize) -> Result<Option<Deploy
     Ok(Some(deploy))
 }
 
-fn target(stack: &str, revisions: &[Revision], live: &[Live], change: &StackChange) -> Result<Target> {
-    match change.deploy {
-        Some(_) => Ok(history::fallback(revisions, live)),
-        None if live.is_empty() => Err(Error::not_found(format!("nothing found in stack: {stack}"))),
-        None => history::rollback(revisions, live, change.to)
-            .map_err(|why| Error::invalid(format!("stack {stack} {why}"))),
-    }
-}
-
 /// Returns the requests that the change would make.
 async fn check(
     manager: &Arc<Manager>,
@@ -160,7 +112,7 @@ async fn check(
     deploy: Option<Deploy>,
 ) -> Result<Vec<PlannedRequest>> {
     let (revisions, live) = store::settled(state, stack, manager.ledger.now().clock);
-    let target = target(stack, &revisions, &live, change)?;
+    let target = record::target(stack, &revisions, &live, change)?;
     if deploy.is_none() {
         check_references(state, stack, &target, &live)?;
     }

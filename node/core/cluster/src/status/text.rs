@@ -53,7 +53,7 @@ pub fn cause(error: &str) -> Cause {
 }
 
 /// Whether the task has certainly ended before its program ran.
-pub(crate) fn never_ran(task: &Task) -> bool {
+pub fn never_ran(task: &Task) -> bool {
     match task.status.state {
         TaskState::Rejected => true,
         // Otherwise its node has failed to restart it.

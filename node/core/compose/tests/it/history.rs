@@ -182,48 +182,123 @@ fn a_moved_tag_returns_by_its_digest() {
     assert_eq!(plan(web("app:1@sha256:a", 1)), [""; 0]);
 }
 
-#[test]
-fn a_return_runs_no_job_and_gives_no_old_image_newer_data() {
-    let target = versions(&[web("one", 1), db("one", "v"), job("one")]);
-    let scope = ["web", "db", "job", "added"].map(String::from).into();
-    let after = |db: Live, state: &str| {
-        let added = service("added", "two", json!({"Global": {}}), json!([]));
-        let live = [web("two", 1), db, job("two"), added];
-        let task = |now: &Live| {
-            let task = json!({"ServiceID": now.service.id, "Spec": now.service.spec.task_template, "Status": {"State": state}});
-            from_value::<Task>(task).unwrap()
+/// The tasks of `now` in their order, each as `IMAGE STATE`.
+fn tasks(now: &Live, history: &str) -> Vec<Task> {
+    let task = |words: &str| {
+        let (image, state) = words.split_once(' ').unwrap();
+        let status = match state {
+            "unstartable" => json!({"State": "failed", "Err": "starting container failed: no such file"}),
+            _ => json!({"State": state}),
         };
-        let failure = Failure {
-            scope: &scope,
-            tasks: &live.iter().map(task).collect::<Vec<_>>(),
-            records: &[],
-        };
-        let plan = restore::after_failure(&live, &target, &failure);
-        assert_eq!(plan.removed, [&live[3].service]);
-        let mut written = written(&plan);
-        written.sort();
-        (
-            written.join(" "),
-            text(&plan.held.into_iter().collect()),
-            text(&plan.findings.notes),
-        )
+        let spec = json!({"ContainerSpec": {"Image": image}});
+        from_value(json!({"ServiceID": now.service.id, "Spec": spec, "Status": status})).unwrap()
     };
-    let has_run = "job: this job has run, and its changes to data remain";
-    let is_stopped = "job: this job has not run, and is stopped until the next deploy";
-    for (db, state, expected) in [
-        (db("two", "v"), "rejected", ("db=one web=one", "", is_stopped)),
+    history.split(", ").map(task).collect()
+}
+
+fn updating(mut now: Live, state: &str) -> Live {
+    now.service.update_status = from_value(json!({"State": state})).unwrap();
+    now
+}
+
+#[test]
+fn a_return_runs_no_job_and_removes_new_services() {
+    let target = versions(&[web("one", 1), job("one")]);
+    let added = service("added", "two", json!({"Global": {}}), json!([]));
+    let live = [web("two", 1), job("two"), added];
+    for (history, note) in [
         (
-            db("two", "v"),
-            "failed",
-            ("web=one", "db: its new image has run on its data", has_run),
+            "two rejected",
+            "job: this job has not run, and is stopped until the next deploy",
         ),
         (
-            db("one", "w"),
-            "rejected",
-            ("web=one", "db: its volumes have changed", is_stopped),
+            "two failed",
+            "job: this job has run, and its changes to data remain",
         ),
     ] {
-        let (written, held, notes) = after(db, state);
-        assert_eq!((&*written, &*held, &*notes), expected);
+        let failure = Failure {
+            scope: &["web", "job", "added"].map(String::from).into(),
+            tasks: &tasks(&live[1], history),
+            records: &[],
+            had_other_image: &Default::default(),
+        };
+        let plan = restore::after_failure(&live, &target, &failure);
+        assert_eq!(plan.removed, [&live[2].service]);
+        assert_eq!(written(&plan), ["web=one"]);
+        assert!(plan.writes[0].is_rollback(), "it would wait for the job");
+        assert_eq!(text(&plan.findings.notes), note);
+    }
+}
+
+#[test]
+fn a_return_gives_no_old_image_newer_data() {
+    let target = versions(&[db("one", "v")]);
+    let has_run = "db: its new image has run on its data";
+    for (volume, update, history, held) in [
+        ("v", "paused", "one running, two rejected", ""),
+        ("v", "paused", "zero shutdown, one running, two unstartable", ""),
+        ("v", "paused", "one failed, two failed", has_run),
+        ("v", "paused", "one failed, other running, two rejected", has_run),
+        (
+            "v",
+            "paused",
+            "two rejected",
+            "db: its new image may have run on its data",
+        ),
+        (
+            "v",
+            "updating",
+            "one running",
+            "db: its new image is about to start on its data",
+        ),
+        ("w", "paused", "one running", "db: its volumes have changed"),
+    ] {
+        let mut live = [updating(db("two", volume), update)];
+        live[0].service.previous_spec = Some(target[0].spec.clone());
+        let failure = Failure {
+            scope: &["db".into()].into(),
+            tasks: &tasks(&live[0], history),
+            records: &[],
+            had_other_image: &Default::default(),
+        };
+        let plan = restore::after_failure(&live, &target, &failure);
+        assert_eq!(plan.writes.len(), usize::from(held.is_empty()), "{history}");
+        assert_eq!(text(&plan.held.into_iter().collect()), held, "{history}");
+        assert_eq!(failure.allows_previous(&live[0]), held.is_empty(), "{history}");
+    }
+}
+
+#[test]
+fn a_return_creates_no_old_image_on_the_data_of_a_pruned_newer_one() {
+    let target = versions(&[db("one", "v")]);
+    for (pruned, created) in [("one", 1), ("two", 0)] {
+        let failure = Failure {
+            scope: &["db".into()].into(),
+            tasks: &[],
+            records: &[],
+            had_other_image: &restore::with_other_image(&[db(pruned, "v")], &target),
+        };
+        let plan = restore::after_failure(&[], &target, &failure);
+        assert_eq!((plan.writes.len(), plan.held.len()), (created, 1 - created));
+    }
+}
+
+#[test]
+fn what_a_failure_has_left_does_not_become_good_with_another_service() {
+    let failing = |now: Live| Live {
+        is_failing: true,
+        ..now
+    };
+    for outcome in [Succeeded, Returned] {
+        let mut stack = Stack::default();
+        stack.change(RevisionKind::Deploy, vec![web("one", 1), job("one")], Succeeded);
+        let left = || vec![web("one", 1), failing(job("bad")), failing(db("bad", "v"))];
+        stack.change(RevisionKind::Deploy, left(), Failed);
+        stack.change(RevisionKind::Deploy, left(), outcome);
+        let settled = history::settle(&stack.revisions, &stack.live, || false);
+        assert_eq!(
+            history::fallback(&settled, &stack.live).services,
+            versions(&[web("one", 1), job("one")])
+        );
     }
 }

@@ -86,7 +86,7 @@ impl<'a> Client<'a> {
     }
 
     /// Posts an empty body, and returns the response's.
-    fn post(&self, target: &str) -> String {
+    pub(super) fn post(&self, target: &str) -> String {
         let mut curl = self.user.command(self.project.host, "curl");
         curl.args(["-sS", "--noproxy", "*", "-X", "POST"]);
         for (flag, file) in [

@@ -380,6 +380,14 @@ fn roles_are_checked_before_the_first_write_of_a_revision() {
     p.edit(".env", "1", "2");
     ci.ok(deploy);
     viewer.refused("stack rollback shop", "operator role");
+    let version = p.docker("service inspect -f {{.Version.Index}} shop_web");
+    let refusal = operator.post(&format!(
+        "/services/shop_web/update?version={version}&asRollback=1"
+    ));
+    assert!(
+        refusal.contains("asRollback needs the deployer role"),
+        "{refusal}"
+    );
     operator.ok("stack rollback shop");
     let history = viewer.ok("stack history --format {{.Author}}:{{.Description}} shop");
     assert_eq!(history, "ci:deploy\nci:deploy\nbob:rollback to 1\n");

@@ -17,6 +17,7 @@ mod remedies;
 mod repeated_updates;
 mod replacements;
 mod restarts;
+mod revisions;
 mod schedules;
 mod spares;
 mod start_first;
