@@ -105,9 +105,17 @@ impl Builder {
 
     /// Removes what the options say, the longest unused first.
     pub async fn prune(&self, options: &PruneBuildCache) -> Result<BuildCachePruneReport> {
+        self.prune_among(self.items().await?, options).await
+    }
+
+    async fn prune_among(
+        &self,
+        items: Vec<Item>,
+        options: &PruneBuildCache,
+    ) -> Result<BuildCachePruneReport> {
         let free = rustix::fs::statvfs(&self.inner.config.directory)
             .map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        let chosen = chosen(self.items().await?, options, now_unix(), signed(free))?;
+        let chosen = chosen(items, options, now_unix(), signed(free))?;
         let (steps, others): (Vec<Item>, Vec<Item>) =
             chosen.into_iter().partition(|item| item.cache.kind == STEP);
         let keys: Vec<String> = steps
@@ -138,8 +146,8 @@ impl Builder {
         Ok(report)
     }
 
-    /// Keeps the cache within its space, a moment after a build.
-    pub(crate) fn collect_soon(&self) {
+    /// Keeps the cache within its space, a moment after a build or the removal of an image, whose layers may stay for the cache.
+    pub fn collect_soon(&self) {
         let Some(space) = self.inner.config.space else {
             return;
         };
@@ -160,10 +168,32 @@ impl Builder {
                 min_free_space: signed(space.min_free),
                 ..PruneBuildCache::default()
             };
-            if let Err(error) = builder.prune(&options).await {
+            if let Err(error) = builder.shrink(&options).await {
                 tracing::warn!(%error, "could not prune the build cache to its size limit");
             }
         });
+    }
+
+    /// The limits are for bytes on the disk. A step's share of those is an estimate, so they are measured again after each pass.
+    async fn shrink(&self, options: &PruneBuildCache) -> Result<()> {
+        loop {
+            let mut items = self.items().await?;
+            share_out(&mut items, self.inner.images.held_disk_size());
+            if self.prune_among(items, options).await?.caches_deleted.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// Sets the sizes of the steps that no image has to their shares of `bytes`. That includes their archives, and layers below them
+/// that nothing else keeps.
+fn share_out(items: &mut [Item], bytes: u64) {
+    let is_own = |item: &Item| item.cache.kind == STEP && !item.cache.shared;
+    let weight = |item: &Item| i128::from(item.cache.size.max(1));
+    let total: i128 = items.iter().filter(|item| is_own(item)).map(weight).sum();
+    for item in items.iter_mut().filter(|item| is_own(item)) {
+        item.cache.size = i64::try_from(weight(item) * i128::from(bytes) / total).unwrap_or(i64::MAX);
     }
 }
 
@@ -326,6 +356,19 @@ mod tests {
         costly.seconds = 600;
         let items = vec![item("middle", 10, 500), costly];
         assert_eq!(ids(items, &keep(10)), ["middle"], "it took long to make");
+    }
+
+    #[test]
+    fn the_limit_is_for_what_the_steps_take_on_the_disk() {
+        let mut items = vec![item("old", 10, 100), item("new", 30, 900), item("shared", 50, 1)];
+        items[2].cache.shared = true;
+        let options = PruneBuildCache {
+            max_used_space: 70,
+            ..PruneBuildCache::default()
+        };
+        assert!(ids(items.clone(), &options).is_empty());
+        share_out(&mut items, 80);
+        assert_eq!(ids(items, &options), ["old"]);
     }
 
     #[test]

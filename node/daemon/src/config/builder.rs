@@ -125,10 +125,16 @@ impl Builder {
         let max_used = of("maxUsedSpace", [&rule.max_used_space, &gc.default_max_used_space])?;
         let min_free = of("minFreeSpace", [&rule.min_free_space, &gc.default_min_free_space])?;
         let max_mount = of("maxCacheMountSpace", [&gc.max_cache_mount_space, &Value::Null])?;
+        // Space that is to be kept was the most there could be, before there were other bounds.
+        let max_used = max_used.or(reserved).unwrap_or(disk / 5);
+        // The reserve takes precedence, so its default must not exceed the maximum.
+        let default_reserved = match max_used {
+            0 => disk / 10,
+            max => max.min(disk / 10),
+        };
         Ok(Some(Space {
-            reserved: reserved.unwrap_or(disk / 10),
-            // Space that is to be kept was the most there could be, before there were other bounds.
-            max_used: max_used.or(reserved).unwrap_or(disk / 10 * 6),
+            reserved: reserved.unwrap_or(default_reserved),
+            max_used,
             min_free: min_free.unwrap_or(disk / 5),
             max_mount: max_mount.unwrap_or(0),
         }))
@@ -177,7 +183,11 @@ mod tests {
                 .expect(text)
                 .map(|s| (s.reserved >> 30, s.max_used >> 30, s.min_free >> 30))
         };
-        assert_eq!(bounds("{}"), Some((100, 600, 200)));
+        assert_eq!(bounds("{}"), Some((100, 200, 200)));
+        assert_eq!(
+            bounds(r#"{"gc": {"defaultMaxUsedSpace": "20GB"}}"#),
+            Some((20, 20, 200))
+        );
         assert_eq!(bounds(r#"{"gc": {"enabled": false}}"#), None);
         assert_eq!(
             bounds(r#"{"gc": {"defaultKeepStorage": "10GB"}}"#),

@@ -124,13 +124,22 @@ impl Images {
 
     /// Bytes of all unpacked layers that owners hold and no image has, each once.
     pub fn held_size(&self) -> u64 {
+        self.held_only(|layer| layer.size)
+    }
+
+    /// The same with their blobs.
+    pub fn held_disk_size(&self) -> u64 {
+        self.held_only(|layer| layer.size + layer.blob.size)
+    }
+
+    fn held_only(&self, bytes: fn(&LayerRecord) -> u64) -> u64 {
         let state = self.store.view();
         let images = state.image_layers();
         let tops = state.content.holds.values().flat_map(|hold| &hold.tops);
         let held: std::collections::HashMap<&Digest, u64> = tops
             .flat_map(|top| state.content.stack(Some(top)))
             .filter(|layer| !images.contains(&layer.chain))
-            .map(|layer| (&layer.chain, layer.size))
+            .map(|layer| (&layer.chain, bytes(layer)))
             .collect();
         held.values().sum()
     }
