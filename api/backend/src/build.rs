@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 pub struct BuildImage {
     /// Confines the build to this stack's images, image names and caches.
     pub stack: Option<String>,
+    /// A deploy builds the image for this service, so it expires with the stack's revisions.
+    pub service: Option<String>,
     /// Path in the context.
     pub dockerfile: String,
     /// `name:tag`, any number of them.

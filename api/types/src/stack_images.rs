@@ -6,6 +6,9 @@ use crate::labels::PRIVATE_TO;
 /// No registry can have this name, so no pull sets a tag below it and no image from a registry is hidden by one.
 pub const DOMAIN: &str = "stacks.invalid";
 
+/// Of `POST /build`: a deploy builds the image for this service. As a parameter, earlier releases would refuse it to a deployer.
+pub const SERVICE_HEADER: &str = "x-shoal-service";
+
 /// The name under which a stack's build stores the image that it calls `name`. Two stacks never get the same one.
 pub fn scoped_name(stack: &str, name: &str) -> String {
     let is_word = |word: &str| {

@@ -27,7 +27,14 @@ pub async fn open(engine: &Engine, daemon: &Daemon, peers: Arc<dyn Peers>) -> Re
         engine: engine.clone(),
     });
     let builder = Builder::open(config, images, engine.images.trust().clone(), runner, peers).await;
-    builder.context("could not open the builder")
+    let builder = builder.context("could not open the builder")?;
+    let (collector, mut removals) = (builder.clone(), engine.images.removals());
+    tokio::spawn(async move {
+        while removals.changed().await.is_ok() {
+            collector.collect_soon();
+        }
+    });
+    Ok(builder)
 }
 
 struct Steps {
@@ -58,8 +65,15 @@ impl Runner for Steps {
         self.engine.images.in_use()
     }
 
-    fn image_made(&self, action: &str, id: &str, name: &str) {
-        self.engine.images.emit(action, id, name);
+    fn image_made(&self, action: &str, id: &str, name: &str, by_user: bool) {
+        match by_user {
+            true => self.engine.images.emit(action, id, name),
+            false => self.engine.images.emit_for_service(action, id, name),
+        }
+    }
+
+    async fn built_for(&self, service: &str, id: &str, is_new: bool) {
+        self.engine.images.claim_build(id, service, is_new).await;
     }
 
     fn cache_pruned(&self, reclaimed_bytes: u64) {

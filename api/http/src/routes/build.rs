@@ -13,6 +13,9 @@ use axum::routing::post;
 use http::HeaderMap;
 use serde::de::DeserializeOwned;
 use shoal_api_backend::{ApiVersion, BuildImage, BuildOutput, Error, PruneBuildCache};
+use shoal_api_types::stack_images::SERVICE_HEADER;
+
+const SERVICE_BYTES_MAX: usize = 255;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -61,8 +64,13 @@ fn request(
             .parse()
             .map_err(|_| Error::invalid(format!("strconv.ParseInt: parsing \"{text}\": invalid syntax")))?,
     };
+    let service = headers.get(SERVICE_HEADER).map(|value| {
+        let name = value.to_str().ok().filter(|name| name.len() <= SERVICE_BYTES_MAX);
+        name.ok_or_else(|| Error::invalid("the header X-Shoal-Service must be the name of a service"))
+    });
     Ok(BuildImage {
         stack: params.text("stack"),
+        service: service.transpose()?.map(str::to_owned),
         dockerfile: params.get("dockerfile").to_owned(),
         tags: params
             .all("t")

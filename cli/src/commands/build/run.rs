@@ -12,10 +12,11 @@ use anyhow::{Context as _, Result, bail};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::StreamExt;
-use http::Method;
+use http::{HeaderValue, Method};
 use prost::Message;
 use shoal_api_buildkit::control::StatusResponse;
 use shoal_api_types::message::JsonMessage;
+use shoal_api_types::stack_images::SERVICE_HEADER;
 use std::time::{Duration, Instant};
 
 pub const FRAME: Duration = Duration::from_millis(100);
@@ -29,6 +30,7 @@ pub struct Run {
     pub(super) failed_lines: Vec<(usize, usize)>,
     pub(super) gzip: bool,
     pub(super) raw_json: bool,
+    service: Option<HeaderValue>,
 }
 
 impl Run {
@@ -40,7 +42,14 @@ impl Run {
             failed_lines: Vec::new(),
             gzip: false,
             raw_json: false,
+            service: None,
         }
+    }
+
+    /// The image expires with the revisions of this service's stack.
+    pub fn for_service(self, name: &str) -> Run {
+        let service = HeaderValue::from_str(name).ok();
+        Run { service, ..self }
     }
 
     /// Sends the request `path` and returns the image's id. `file` names the Dockerfile in an error.
@@ -83,9 +92,11 @@ impl Run {
     async fn follow(&mut self, s: &Session, path: &str, context: Context) -> Result<String> {
         let (body, upload) = context.into_body(self.gzip);
         let mut frames = tokio::time::interval(FRAME);
-        let answer = s
-            .client
-            .lines::<JsonMessage>(Method::POST, path, body, credentials::header_of_all());
+        let mut headers = credentials::header_of_all();
+        if let Some(service) = self.service.clone() {
+            headers.insert(SERVICE_HEADER, service);
+        }
+        let answer = s.client.lines::<JsonMessage>(Method::POST, path, body, headers);
         tokio::pin!(answer);
         let messages = loop {
             tokio::select! {

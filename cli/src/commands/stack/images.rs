@@ -261,6 +261,7 @@ async fn build_directly(
             .map(|(key, value)| (key.into(), value.into())),
     );
     Run::new(Screen::new(None, quiet || dry_run))
+        .for_service(&service.spec.name)
         .complete(
             s,
             &with_query("/build", &query),

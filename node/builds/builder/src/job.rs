@@ -51,6 +51,8 @@ pub struct Job {
     pub limits: Limits,
     /// Confines the build: it reads no other stack's images or caches, sets no shared tag, and downloads over HTTPS only.
     pub stack: Option<String>,
+    /// A deploy builds the image for this service.
+    pub service: Option<String>,
 }
 
 impl Job {
@@ -80,6 +82,7 @@ impl Job {
             devices_allowed: Vec::new(),
             limits: Limits::default(),
             stack: None,
+            service: None,
         }
     }
 }

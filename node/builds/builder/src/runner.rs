@@ -37,9 +37,14 @@ pub trait Runner: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// An image was made (`create`) or named (`tag`), for the engine's events.
-    fn image_made(&self, action: &str, id: &str, name: &str) {
-        let _ = (action, id, name);
+    /// An image was made (`create`) or named (`tag`), by a user or by a deploy, for the engine's events.
+    fn image_made(&self, action: &str, id: &str, name: &str, by_user: bool) {
+        let _ = (action, id, name, by_user);
+    }
+
+    /// A deploy has built an image for `service`. Unless `is_new`, it was here before.
+    async fn built_for(&self, service: &str, id: &str, is_new: bool) {
+        let _ = (service, id, is_new);
     }
 
     /// A client has pruned the build cache, for the engine's events.

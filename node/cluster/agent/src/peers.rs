@@ -3,10 +3,10 @@
 use parking_lot::Mutex;
 use shoal_api_wire::channel;
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
-use shoal_api_wire::dispatcher::{NeededImagesRequest, VolumeNames};
+use shoal_api_wire::dispatcher::{NeededImagesRequest, NeededImagesResponse, VolumeNames};
 use shoal_api_wire::images::images_client::ImagesClient;
 use shoal_node_drivers_certs::Credentials;
-use shoal_raft_objects::NodeId;
+use shoal_raft_objects::{ClusterId, NodeId};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -86,22 +86,22 @@ impl Peers {
         self.inner.worker_forwarding.load(Ordering::Relaxed) || self.is_manager(node)
     }
 
-    /// Those of `images` that the tasks of `node` need; without a node, that the current or previous version of a service has.
+    /// Those of `images` that the tasks of `node` need; without a node, that the cluster needs.
     /// A node that has left its cluster needs none.
     pub async fn needed_images(
         &self,
         images: Vec<String>,
         node: Option<&NodeId>,
-    ) -> Result<Vec<String>, Status> {
+    ) -> Result<NeededImagesResponse, Status> {
         let node_id = node.map(NodeId::to_string).unwrap_or_default();
         self.filter_by_manager(|mut manager| async move {
             match manager
                 .needed_images(NeededImagesRequest { images, node_id })
                 .await
             {
-                Ok(response) => Ok(response.into_inner().images),
+                Ok(response) => Ok(response.into_inner()),
                 // A cluster with a manager of an earlier build has no resolved images.
-                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
+                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Default::default()),
                 Err(status) => Err(status),
             }
         })
@@ -121,10 +121,10 @@ impl Peers {
     }
 
     /// Empty once this node has left its cluster.
-    async fn filter_by_manager<F: Future<Output = Result<Vec<String>, Status>>>(
+    async fn filter_by_manager<T: Default, F: Future<Output = Result<T, Status>>>(
         &self,
         filter: impl FnOnce(DispatcherClient<Channel>) -> F,
-    ) -> Result<Vec<String>, Status> {
+    ) -> Result<T, Status> {
         let mut session = self.inner.session.clone();
         let call = async move {
             let channel = session
@@ -134,7 +134,7 @@ impl Peers {
                 .and_then(|open| open.clone());
             match channel.filter(|_| session.has_changed().is_ok()) {
                 Some(channel) => filter(DispatcherClient::new(channel)).await,
-                None => Ok(Vec::new()),
+                None => Ok(T::default()),
             }
         };
         let response = tokio::time::timeout(MANAGER_TIMEOUT, call).await;
@@ -144,6 +144,10 @@ impl Peers {
     /// Includes the nodes that did not respond again. Returns whether there were any.
     pub fn retry_shunned(&self) -> bool {
         !std::mem::take(&mut *self.inner.shunned.lock()).is_empty()
+    }
+
+    pub fn cluster(&self) -> ClusterId {
+        self.inner.credentials.identity().cluster
     }
 
     /// This node.

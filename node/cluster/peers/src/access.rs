@@ -52,7 +52,7 @@ impl ImageAccessRules {
                 let needed = peers
                     .needed_images(vec![name.to_owned()], Some(&caller.node))
                     .await;
-                !needed?.is_empty()
+                !needed?.images.is_empty()
             }
             (ImageAccess::Blob(digest), _) => self.use_grant(&caller.node, digest),
             _ => false,

@@ -8,7 +8,7 @@ use shoal_api_wire::dispatcher::{ImageQuery, ImageQueryKind};
 use shoal_node_agent::Peers;
 use shoal_node_core_host::task::image_name;
 use shoal_node_drivers_images::Origin;
-use shoal_node_engine::ServiceImages;
+use shoal_node_engine::{NeededImages, ServiceImages};
 use shoal_node_peers::PeerNodes;
 use shoal_raft_objects::{ImageReport, PlatformImage, TagOrigin, Time};
 use std::sync::Arc;
@@ -59,7 +59,6 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
             let others = Arc::new(PeerNodes::new(runner.peers()));
             let auth = decode(&query.auth);
             tokio::spawn(async move {
-                images.remove_obsolete_project_files().await;
                 // Copies that each fit may not do so together.
                 let is_tight = async {
                     while images.spare_room() > 0 {
@@ -137,8 +136,16 @@ pub struct ClusterServices(pub Peers);
 
 #[async_trait]
 impl ServiceImages for ClusterServices {
-    async fn needed(&self, images: Vec<String>) -> Result<Vec<String>, String> {
+    fn cluster(&self) -> String {
+        self.0.cluster().to_string()
+    }
+
+    async fn needed(&self, images: Vec<String>) -> Result<NeededImages, String> {
         let needed = self.0.needed_images(images, None).await;
-        needed.map_err(|status| status.message().to_owned())
+        let needed = needed.map_err(|status| status.message().to_owned())?;
+        Ok(NeededImages {
+            images: needed.images.into_iter().collect(),
+            is_complete: needed.complete,
+        })
     }
 }

@@ -38,7 +38,6 @@ async fn bring(runner: &TaskRunner, id: &str) -> Result<(), String> {
     if runner.images.find(id).is_ok() {
         return Ok(());
     }
-    runner.images.remove_obsolete_project_files().await;
     let deadline = Instant::now() + SILENT_NODE_TIMEOUT;
     loop {
         let others = Arc::new(PeerNodes::new(runner.peers()));

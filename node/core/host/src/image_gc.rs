@@ -1,15 +1,20 @@
-//! Which images leave a node's disk without being asked to, and when: the disk is nearly full, or newer releases of the same
-//! service have come. What a container has, running or not, never goes, and nothing goes that somebody has just brought.
+//! Which images leave a node's disk without being asked to, and when: they came for services and none needs them any more,
+//! newer releases of the same service have come, or the disk is nearly full. What a container has, running or not, never goes.
 
 use std::collections::BTreeMap;
 
-/// What the operator wants. Nothing goes by itself unless it is asked for.
+/// An unneeded image goes without a delay once its service has so many newer ones, so that frequent deploys take no more space.
+const SUPERSEDED_BY: usize = 5;
+/// How long the managers may not know of an image that a deploy has built or uploaded: it goes on with its other images.
+const DEPLOY_SECONDS: i64 = 3600;
+
+/// What the operator wants. By default only obsolete images go.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Policy {
     /// Per cent of the file system above which images go until it is below `low`; 0 is never.
     pub high: u8,
     pub low: u8,
-    /// Releases of one service that are kept; 0 keeps all.
+    /// Releases of one service that are kept; 0 sets no number.
     pub keep_releases: usize,
     /// Seconds that an image is left alone after it was last named, brought or used.
     pub spare_seconds: i64,
@@ -27,8 +32,9 @@ impl Default for Policy {
 }
 
 impl Policy {
-    pub fn is_off(&self) -> bool {
-        self.high == 0 && self.keep_releases == 0
+    /// Whether images without a [`Claim`] may go.
+    pub fn has_limits(&self) -> bool {
+        self.high > 0 || self.keep_releases > 0
     }
 }
 
@@ -45,18 +51,33 @@ pub struct Held<'a> {
     pub id: &'a str,
     /// Bytes that are freed if it goes alone.
     pub bytes: u64,
-    /// A container has it.
+    /// A container has it, or the cluster needs it.
     pub in_use: bool,
-    /// When it was last named, brought, or seen with a container; seconds since the epoch.
+    /// When it was last named, brought, asked for, or seen in use; seconds since the epoch.
     pub last: i64,
     /// Services that ran it here, and when a task of them last asked for it; nothing of an image that a hand brought too.
     pub releases: Vec<(&'a str, i64)>,
+    /// It has a tag that did not come with a copy for a task.
+    pub has_own_tag: bool,
+    pub claim: Option<Claim<'a>>,
+}
+
+/// The image came only for this cluster's services, and no user has pulled, loaded, built or tagged it since.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Claim<'a> {
+    /// Empty for project files, of which one deploy may bring many.
+    pub service: &'a str,
+    /// When it came; nanoseconds since the epoch.
+    pub at: i64,
+    /// A deploy built or uploaded it here.
+    pub is_from_deploy: bool,
 }
 
 /// Why an image goes: the attribute `reason` of its event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
     OldRelease,
+    Obsolete,
     DiskFull,
 }
 
@@ -64,6 +85,7 @@ impl Reason {
     pub fn as_str(self) -> &'static str {
         match self {
             Reason::OldRelease => "old-release",
+            Reason::Obsolete => "obsolete",
             Reason::DiskFull => "disk-full",
         }
     }
@@ -76,12 +98,16 @@ pub fn doomed<'a>(policy: &Policy, disk: Disk, now: i64, images: &[Held<'a>]) ->
     let kept = |image: &&Held| newest.contains(&image.id);
     let mut gone: Vec<(&str, Reason)> = Vec::new();
     let mut freed = 0u64;
-    if policy.keep_releases > 0 {
-        let old = images.iter().filter(|image| !image.releases.is_empty());
-        for image in old.filter(free).filter(|image| !kept(image)) {
+    for image in images.iter().filter(|image| !image.in_use && !kept(image)) {
+        let is_idle = free(&image);
+        if policy.keep_releases > 0 && is_idle && !image.releases.is_empty() {
             gone.push((image.id, Reason::OldRelease));
-            freed = freed.saturating_add(image.bytes);
+        } else if is_obsolete(policy, now, image, is_idle, images) {
+            gone.push((image.id, Reason::Obsolete));
+        } else {
+            continue;
         }
+        freed = freed.saturating_add(image.bytes);
     }
     let share = |per_cent: u8| u128::from(disk.total) * u128::from(per_cent) / 100;
     if policy.high == 0 || u128::from(disk.used) < share(policy.high) {
@@ -102,6 +128,23 @@ pub fn doomed<'a>(policy: &Policy, disk: Disk, now: i64, images: &[Held<'a>]) ->
         freed = freed.saturating_add(image.bytes);
     }
     gone
+}
+
+/// For an image that is not in use.
+fn is_obsolete(policy: &Policy, now: i64, image: &Held, is_idle: bool, images: &[Held]) -> bool {
+    let Some(claim) = image.claim.filter(|_| !image.has_own_tag) else {
+        return false;
+    };
+    let is_awaited = claim.is_from_deploy && claim.at / 1_000_000_000 + DEPLOY_SECONDS > now;
+    let is_over = is_idle && !is_awaited;
+    if claim.service.is_empty() {
+        return is_over;
+    }
+    let claims = images.iter().filter_map(|other| other.claim);
+    let newer = claims
+        .filter(|other| other.service == claim.service && other.at > claim.at)
+        .count();
+    newer >= policy.keep_releases && (is_over || newer >= SUPERSEDED_BY)
 }
 
 /// The releases of each service that are kept.
@@ -136,7 +179,27 @@ mod tests {
             in_use: false,
             last,
             releases: releases.to_vec(),
+            has_own_tag: false,
+            claim: None,
         }
+    }
+
+    fn claimed<'a>(id: &'a str, service: &'a str, seconds: i64, is_from_deploy: bool) -> Held<'a> {
+        let claim = Claim {
+            service,
+            at: seconds * 1_000_000_000,
+            is_from_deploy,
+        };
+        Held {
+            claim: Some(claim),
+            ..held(id, seconds, &[])
+        }
+    }
+
+    fn obsolete(policy: &Policy, now: i64, images: &[Held]) -> String {
+        let gone = doomed(policy, EMPTY, now, images);
+        assert!(gone.iter().all(|(_, why)| *why == Reason::Obsolete));
+        Vec::from_iter(gone.iter().map(|(id, _)| *id)).join(" ")
     }
 
     fn policy(high: u8, low: u8, keep_releases: usize) -> Policy {
@@ -149,13 +212,43 @@ mod tests {
     }
 
     #[test]
-    fn nothing_goes_unasked() {
+    fn what_came_for_services_goes_once_nothing_can_be_waiting_for_it() {
+        let mut images = [
+            claimed("fetched", "web", 0, false),
+            claimed("built", "api", 0, true),
+            claimed("files", "", 0, true),
+            claimed("needed", "db", 0, false),
+            claimed("tagged", "job", 0, true),
+            held("users", 0, &[]),
+        ];
+        (images[3].in_use, images[4].has_own_tag) = (true, true);
+        let gone = |now| obsolete(&Policy::default(), now, &images);
+        assert_eq!(gone(599), "");
+        assert_eq!(gone(600), "fetched");
+        assert_eq!(gone(3599), "fetched");
+        assert_eq!(gone(3600), "fetched built files");
+    }
+
+    #[test]
+    fn frequent_deploys_do_not_wait_for_the_delay() {
+        let ids = ["0", "1", "2", "3", "4", "5", "6", "7"];
+        let series = |service| Vec::from_iter((0..).zip(ids).map(|(at, id)| claimed(id, service, at, true)));
+        let mut images = series("web");
+        images.push(claimed("other", "api", 0, true));
+        images[1].in_use = true;
+        assert_eq!(obsolete(&Policy::default(), 8, &images), "0 2");
+        assert_eq!(obsolete(&policy(0, 0, 7), 9999, &images), "0");
+        assert_eq!(obsolete(&Policy::default(), 8, &series("")), "");
+    }
+
+    #[test]
+    fn nothing_else_goes_unasked() {
         let full = Disk {
             total: 1000,
             used: 1000,
         };
         let images = [held("a", 0, &[("web", 0)]), held("b", 0, &[])];
-        assert!(Policy::default().is_off());
+        assert!(!Policy::default().has_limits());
         assert_eq!(doomed(&Policy::default(), full, 1000, &images), []);
     }
 

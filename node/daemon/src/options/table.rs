@@ -122,7 +122,7 @@ const IMAGES: &[Known] = &[
     works("image-gc-low", "image-gc-low", Number,
         "Disk usage in percent at which image removal stops (default: --image-gc-high minus 10)"),
     works("image-gc-keep-releases", "image-gc-keep-releases", Number,
-        "Number of previously deployed images to keep for each service (default 0: keep all)"),
+        "Number of previously deployed images to keep for each service (default 0: those in use)"),
     works("image-gc-spare", "image-gc-spare", Number,
         "Seconds an image must be unused before it can be removed automatically (default 600)"),
     works("image-gc-every", "image-gc-every", Number,

@@ -51,6 +51,13 @@ impl Images {
         }
     }
 
+    /// Removes an image with the names that came with it for a task. It stays if it has any other tag, even one that is set
+    /// meanwhile.
+    pub async fn remove_obsolete(&self, id: &str, in_use: &[InUse]) -> Result<Vec<Deleted>> {
+        self.removal(id, false, in_use, |removal| removal.run_obsolete())
+            .await
+    }
+
     async fn removal(
         &self,
         name: &str,
@@ -107,6 +114,29 @@ impl Removal<'_> {
             self.untag(&name)?;
         }
         self.sweep(images)
+    }
+
+    fn run_obsolete(mut self) -> Result<Vec<Deleted>> {
+        let id = Digest::parse(&self.name)?;
+        if let Some(conflict) = self.conflict(&id, false) {
+            return Err(conflict);
+        }
+        let names = self.store.rename(|references| {
+            let mut names = Vec::new();
+            let mut stays = |name: &String, image: &Digest| {
+                names.extend((*image == id).then(|| name.clone()));
+                *image != id
+            };
+            if references.tags.values().all(|tag| tag.id != id || tag.copied) {
+                references.tags.retain(|name, tag| stays(name, &tag.id));
+                references.digests.retain(|name, image| stays(name, image));
+            }
+            Ok(names)
+        })?;
+        let names = names.iter().filter_map(|name| Reference::parse(name).ok());
+        self.done
+            .extend(names.map(|name| Deleted::Untagged(name.familiar())));
+        self.sweep(vec![id])
     }
 
     /// One name, and what no name leads to then.

@@ -67,7 +67,7 @@ pub use engine::Engine;
 pub use events::Events;
 pub use execs::Execs;
 pub use home::{Error as HomeError, Home};
-pub use images::{Exchange, ImagesService, ServiceImages};
+pub use images::{Exchange, ImagesService, NeededImages, ServiceImages};
 pub use launch::{Supplied, SuppliedLease, TaskFiles};
 pub use logging::check as check_log_options;
 pub use networks::{NameFilter, Networks, PruneFilter};

@@ -223,7 +223,7 @@ impl Builds {
             Some(base) if !target.has_instructions => {
                 for name in &names {
                     inner.images.tag(&base, name).await.map_err(of_images)?;
-                    inner.runner.image_made("tag", &base, &name.familiar());
+                    inner.runner.image_made("tag", &base, &name.familiar(), true);
                 }
                 base
             }

@@ -130,6 +130,9 @@ pub(super) async fn job(
         job.labels
             .extend([PRIVATE_TO, STACK].map(|key| (key.to_owned(), stack.clone())));
     }
+    // One stack's builds must not supersede those of another.
+    let scope = request.stack.as_deref().unwrap_or_default();
+    job.service = request.service.map(|name| format!("{scope}/{name}"));
     job.stack = request.stack;
     Ok((job, tags))
 }

@@ -223,13 +223,17 @@ impl Exporting<'_> {
     }
 
     async fn store(&self, assembled: Assembled) -> Result<Assembled> {
+        let is_new = self.inner.images.get(assembled.id.as_str()).is_err();
         let stored = assembled.store().await.map_err(of_images)?;
-        let id = stored.id.as_str();
+        let (id, by_user) = (stored.id.as_str(), self.job.service.is_none());
+        if let Some(service) = &self.job.service {
+            self.inner.runner.built_for(service, id, is_new).await;
+        }
         self.line(format!("writing image {id}")).await;
-        self.inner.runner.image_made("create", id, id);
+        self.inner.runner.image_made("create", id, id, by_user);
         for name in &self.names {
             self.line(format!("naming to {name}")).await;
-            self.inner.runner.image_made("tag", id, &name.familiar());
+            self.inner.runner.image_made("tag", id, &name.familiar(), by_user);
         }
         Ok(stored)
     }

@@ -11,7 +11,6 @@ use shoal_api_wire::dispatcher::{
     ReportProxyResponse, ServerCertificateRequest, ServerCertificateResponse, StandbyReports,
     StandbysReported, VolumeNames,
 };
-use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_node_core_cluster::lease;
 use shoal_node_core_cluster::volumes::records;
 use shoal_node_core_host::task::volumes;
@@ -59,17 +58,8 @@ impl Dispatcher for Service {
         request: Request<NeededImagesRequest>,
     ) -> Result<Response<NeededImagesResponse>, Status> {
         let (_, manager) = self.0.known_caller(request.extensions()).await?;
-        let request = request.into_inner();
-        let needed = |state| match request.node_id.as_str() {
-            "" => needed_by_services(&state, &request.images),
-            node => needed_by_node(&state, &node.into(), &request.images),
-        };
-        let mut images = needed(manager.ledger.state());
-        // "Not needed" is only true of the current state.
-        if images.len() < request.images.len() {
-            images = needed(manager.ledger.current().await.map_err(to_status)?);
-        }
-        Ok(Response::new(NeededImagesResponse { images }))
+        let response = crate::images::needed::respond(&manager.ledger, request.get_ref()).await;
+        Ok(Response::new(response.map_err(to_status)?))
     }
 
     async fn needed_volumes(&self, request: Request<VolumeNames>) -> Result<Response<VolumeNames>, Status> {

@@ -10,7 +10,7 @@ pub mod spares;
 mod tests;
 
 pub use describe::describe;
-pub use needed::{needed_by_node, needed_by_services};
+pub use needed::{needed_by_node, needed_by_services, needed_by_specs};
 pub use resolve::Resolution;
 
 use crate::keys::{Key, may_receive};

@@ -27,6 +27,13 @@ pub fn needed_by_services(state: &State, images: &[String]) -> Vec<String> {
     needed.among(images)
 }
 
+/// Those of `images` that these specs name, whose services need not exist yet.
+pub fn needed_by_specs(specs: &[TaskSpec], images: &[String]) -> Vec<String> {
+    let mut needed = Needed::default();
+    specs.iter().for_each(|spec| needed.add(spec, None));
+    needed.among(images)
+}
+
 /// The current version, the one to which a rollback returns, and any that failed updates have left running.
 pub(super) fn versions<'a>(
     state: &'a State,

@@ -29,19 +29,30 @@ pub struct Need<'a> {
 
 /// By the image's id, or its name with a digest.
 pub fn needs(state: &State) -> BTreeMap<String, Need<'_>> {
+    let of_revisions = state.revisions().iter().flat_map(|revision| {
+        revision.restorable().iter().map(move |old| {
+            let service = state.service_named(&old.spec.name).map(|service| &service.id);
+            let (spec, image) = (&old.spec.task_template, old.image.as_deref());
+            (service, revision.meta.version, spec, image)
+        })
+    });
+    let of_services = state.services().iter().flat_map(|service| {
+        super::needed::versions(state, service)
+            .map(move |(spec, image)| (Some(&service.id), service.meta.version, spec, image))
+    });
     let mut needs = BTreeMap::<String, Need>::new();
-    for service in state.services().iter() {
-        for (spec, image) in super::needed::versions(state, service) {
-            for files in spec.mounts().filter_map(project_files::of_mount) {
-                let need = needs.entry(files.image_id()).or_default();
-                need.version = need.version.max(service.meta.version);
+    for (service, version, spec, image) in of_revisions.chain(of_services) {
+        for files in spec.mounts().filter_map(project_files::of_mount) {
+            let need = needs.entry(files.image_id()).or_default();
+            need.version = need.version.max(version);
+        }
+        for name in exact_names(image_of(spec), image) {
+            let need = needs.entry(name).or_default();
+            need.version = need.version.max(version);
+            if let Some(service) = service {
+                need.service.clone_from(service);
             }
-            for name in exact_names(image_of(spec), image) {
-                let need = needs.entry(name).or_default();
-                need.version = need.version.max(service.meta.version);
-                need.service.clone_from(&service.id);
-                need.specs.push(spec);
-            }
+            need.specs.push(spec);
         }
     }
     needs

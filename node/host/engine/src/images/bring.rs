@@ -22,8 +22,13 @@ impl ImagesService {
         others: Arc<dyn Transport>,
         service: &str,
     ) -> Result<()> {
+        let foreign = self.service_claims.begin(&self.store);
         let brought = self.bring_one(name, auth, others, service).await?;
-        if let (Ok(image), false) = (self.find(name), service.is_empty()) {
+        let Ok(image) = self.find(name) else { return Ok(()) };
+        if brought {
+            self.claim(foreign, &image.id, service, false).await;
+        }
+        if !service.is_empty() {
             let now = clock::now().0 / 1_000_000_000;
             self.releases.note(service, &image.id, brought, now);
         }
@@ -59,7 +64,7 @@ impl ImagesService {
                 .flatten()
                 .or(said.ok())
                 .unwrap_or_else(|| name.to_owned());
-            self.emit("pull", &shown, &shown);
+            self.emit_for_service("pull", &shown, &shown);
         }
         Ok(brought)
     }

@@ -1,11 +1,13 @@
 //! Images that leave the disk without being asked to: looks, has `core/host::image_gc` decide, lets go, and tells why.
 
 use super::ImagesService;
+use super::service_claims::Note;
+use crate::blocking::may_block;
 use crate::clock;
 use crate::config::Settings;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use shoal_node_core_host::image_gc::{Disk, Held, Policy, doomed};
+use shoal_node_core_host::image_gc::{Disk, Held, Policy, Reason, doomed};
 use shoal_node_drivers_images::{Digest, StoredImage};
 use shoal_node_os::file::replace_unsynced;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -27,7 +29,7 @@ pub(super) struct Releases {
 #[derive(Default)]
 struct Known {
     releases: BTreeMap<String, Vec<Release>>,
-    /// Images that a container had, and when that was last seen.
+    /// When each image was last seen with a container, needed by the cluster, or asked for by a manager.
     seen: HashMap<String, i64>,
     /// The image that each service asked for last. One that was built here is no release.
     latest: HashMap<String, String>,
@@ -96,6 +98,11 @@ impl Releases {
         self.save(&known);
     }
 
+    pub fn saw<'a>(&self, images: impl Iterator<Item = &'a str>, now: i64) {
+        let images = images.map(|id| (id.to_owned(), now));
+        self.known.lock().seen.extend(images);
+    }
+
     /// The ids of the images that a service has used here, the latest last.
     pub fn images(&self, service: &str) -> Vec<Digest> {
         let known = self.known.lock();
@@ -137,20 +144,24 @@ impl ImagesService {
         let this = self.clone();
         let task = tokio::spawn(async move {
             loop {
-                let keep = settings.get().images;
-                tokio::time::sleep(keep.every).await;
-                this.collect_once(&keep.policy).await;
+                let _ = tokio::time::timeout(settings.get().images.every, this.arrivals.notified()).await;
+                let policy = settings.get().images.policy;
+                may_block(this.collect_once(&policy)).await;
             }
         });
         Collecting(Arc::new(task.abort_handle()))
     }
 
     async fn collect_once(&self, policy: &Policy) {
-        if policy.is_off() {
-            return;
+        let mut claimed = self.claimed();
+        if claimed.is_empty() && !policy.has_limits() {
+            return self.releases.known.lock().seen.clear();
         }
-        let space = match self.store.disk_space() {
-            Ok(space) => space,
+        let disk = match self.store.disk_space() {
+            Ok(space) => Disk {
+                total: space.total,
+                used: space.used,
+            },
             Err(error) => return tracing::warn!("could not read disk usage: {error}"),
         };
         let (stored, in_use, now) = (
@@ -159,47 +170,64 @@ impl ImagesService {
             clock::now().0 / 1_000_000_000,
         );
         self.releases.sweep(&stored);
-        let choose = |needed: &HashSet<String>| -> Vec<(String, &str)> {
+        let mut used: HashSet<String> = in_use.into_iter().map(|user| user.image).collect();
+        let choose = |used: &HashSet<String>, claimed: &HashMap<String, Note>| -> Vec<(String, Reason)> {
+            self.releases.saw(used.iter().map(String::as_str), now);
             let mut known = self.releases.known.lock();
-            for user in &in_use {
-                known.seen.insert(user.image.clone(), now);
+            // After a restart, the last use is unknown.
+            for id in claimed.keys() {
+                known.seen.entry(id.clone()).or_insert(now);
             }
             let held: Vec<Held> = stored
                 .iter()
-                .map(|image| {
-                    held(image, &known, |id| {
-                        needed.contains(id) || in_use.iter().any(|user| user.image == id)
-                    })
+                .map(|image| Held {
+                    // Another platform's image is a user's.
+                    claim: claimed
+                        .get(&image.id)
+                        .filter(|_| image.ids.len() == 1)
+                        .map(Note::claim),
+                    ..held(image, &known, |id| used.contains(id))
                 })
                 .collect();
-            let disk = Disk {
-                total: space.total,
-                used: space.used,
-            };
             let gone = doomed(policy, disk, now, &held).into_iter();
-            gone.map(|(id, why)| (id.to_owned(), why.as_str())).collect()
+            gone.map(|(id, why)| (id.to_owned(), why)).collect()
         };
         // A manager is asked only when something would be removed.
-        if choose(&HashSet::new()).is_empty() {
+        if choose(&used, &claimed).is_empty() {
             return;
         }
-        let gone = choose(&self.needed_by_services().await);
-        for (id, why) in gone {
-            let Ok(image) = self.find(&id) else { continue };
-            // A container may have come since.
-            match self.store.remove_unused(&id, &self.in_use()).await {
-                Ok(deleted) => {
-                    tracing::info!(image = %id, reason = why, "removed an unused image");
-                    let ids = stored
-                        .iter()
-                        .find(|image| image.id == id)
-                        .map(|image| &image.ids[..]);
-                    for item in deleted {
-                        self.told(item, &image, ids.unwrap_or_default(), Some(why));
-                    }
-                }
-                Err(error) => tracing::debug!(image = %id, "could not remove an unused image: {error}"),
+        let needed = self.query_needed().await;
+        used.extend(needed.images);
+        claimed = match needed.is_complete {
+            true => self.claimed(),
+            false => HashMap::new(),
+        };
+        for (id, why) in choose(&used, &claimed) {
+            if let Some(image) = stored.iter().find(|image| image.id == id) {
+                self.remove_doomed(image, why, now).await;
             }
+        }
+    }
+
+    /// A container, a user or a deploy may have come for the image since it was chosen.
+    async fn remove_doomed(&self, stored: &StoredImage, why: Reason, chosen_at: i64) {
+        let id = &stored.id;
+        let Ok(image) = self.find(id) else { return };
+        let seen = self.releases.known.lock().seen.get(id).copied();
+        let deleted = match why {
+            Reason::Obsolete if seen > Some(chosen_at) || !self.service_claims.owns(id) => return,
+            Reason::Obsolete => self.store.remove_obsolete(id, &self.in_use()).await,
+            _ => self.store.remove_unused(id, &self.in_use()).await,
+        };
+        match deleted {
+            Ok(deleted) if deleted.is_empty() => {}
+            Ok(deleted) => {
+                tracing::info!(image = %id, reason = why.as_str(), "removed an unused image");
+                for item in deleted {
+                    self.told(item, &image, &stored.ids, Some(why.as_str()));
+                }
+            }
+            Err(error) => tracing::debug!(image = %id, "could not remove an unused image: {error}"),
         }
     }
 }
@@ -226,6 +254,8 @@ fn held<'a>(image: &'a StoredImage, known: &'a Known, in_use: impl Fn(&str) -> b
         in_use: image.ids.iter().any(|id| in_use(id)),
         last: seen.copied().fold(last, i64::max),
         releases,
+        has_own_tag: image.has_own_tag,
+        claim: None,
     }
 }
 
@@ -261,6 +291,7 @@ mod tests {
             ids: vec![id.to_owned()],
             bytes: 1,
             named,
+            has_own_tag: false,
         };
         let releases = |id: &str, named| {
             let image = image(id, named);

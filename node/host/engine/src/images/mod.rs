@@ -2,6 +2,7 @@
 
 mod bring;
 pub(crate) mod changes;
+mod claims;
 mod filters;
 mod image_gc;
 mod manifests;
@@ -10,6 +11,7 @@ mod pods;
 pub(crate) mod project_files;
 mod prune;
 mod registries;
+mod service_claims;
 mod services;
 mod streams;
 mod verbs;
@@ -21,12 +23,13 @@ use shoal_api_types::image::{ImageConfig, OciPlatform};
 use shoal_node_drivers_images::{self as driver, Image};
 use shoal_node_trust::{Subject, Trust};
 use std::sync::Arc;
+use tokio::sync::{Notify, watch};
 
 pub use driver::{Exchange, Images as Store};
 pub(crate) use image_gc::Collecting;
 pub use manifests::manifest;
 pub(crate) use new_name::new_name;
-pub use services::ServiceImages;
+pub use services::{NeededImages, ServiceImages};
 
 /// The verbs. Cheap to clone.
 #[derive(Clone)]
@@ -37,7 +40,11 @@ pub struct ImagesService {
     events: Events,
     exchange: Arc<Exchange>,
     releases: Arc<image_gc::Releases>,
-    pod_pulls: Arc<pods::Pulls>,
+    pod_claims: Arc<claims::Claims>,
+    service_claims: Arc<claims::Claims>,
+    /// An image has come for a service, which may make an older one obsolete.
+    arrivals: Arc<Notify>,
+    removals: watch::Sender<()>,
     services: Arc<parking_lot::RwLock<Option<Arc<dyn ServiceImages>>>>,
 }
 
@@ -52,7 +59,10 @@ impl ImagesService {
         ImagesService {
             releases: Arc::new(image_gc::Releases::open(data_root)),
             services: Arc::default(),
-            pod_pulls: Arc::new(pods::Pulls::new(data_root)),
+            pod_claims: Arc::new(claims::Claims::new(data_root.join("pods/images"))),
+            service_claims: Arc::new(claims::Claims::new(data_root.join("images/for-services"))),
+            arrivals: Arc::default(),
+            removals: watch::Sender::new(()),
             exchange: Exchange::new(store.clone()),
             store,
             trust,
@@ -63,6 +73,11 @@ impl ImagesService {
 
     pub fn trust(&self) -> &Trust {
         &self.trust
+    }
+
+    /// Changes when an image has been deleted.
+    pub fn removals(&self) -> watch::Receiver<()> {
+        self.removals.subscribe()
     }
 
     /// By reference, id, or the start of an id.
@@ -76,11 +91,21 @@ impl ImagesService {
     }
 
     /// Publishes an event of an image, with its labels. An image that a user has pulled, loaded, built or tagged is theirs
-    /// from then on, even if a pod pulled it first.
+    /// from then on, even if it first came for a pod or a service.
     pub fn emit(&self, action: &str, id: &str, name: &str) {
         let image = self.store.get(id).ok();
         if let Some(image) = image.as_ref().filter(|_| !matches!(action, "save" | "push")) {
-            self.pod_pulls.disown(&image.id);
+            self.pod_claims.disown(&image.id);
+            self.service_claims.disown(&image.id);
+        }
+        self.emit_why(action, id, name, image.as_ref(), None);
+    }
+
+    /// The same for an image that was fetched, built or uploaded for a service.
+    pub fn emit_for_service(&self, action: &str, id: &str, name: &str) {
+        let image = self.store.get(id).ok();
+        if let Some(image) = &image {
+            self.pod_claims.disown(&image.id);
         }
         self.emit_why(action, id, name, image.as_ref(), None);
     }

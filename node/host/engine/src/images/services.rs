@@ -12,8 +12,18 @@ use std::sync::Arc;
 /// The cluster, as image cleanup needs it.
 #[async_trait]
 pub trait ServiceImages: Send + Sync + 'static {
-    /// Those of `images` (ids and names) that the current or previous version of a service has.
-    async fn needed(&self, images: Vec<String>) -> std::result::Result<Vec<String>, String>;
+    /// The cluster's id.
+    fn cluster(&self) -> String;
+
+    /// Those of `images` (ids and names) that a service, a kept revision or a deploy in progress has.
+    async fn needed(&self, images: Vec<String>) -> std::result::Result<NeededImages, String>;
+}
+
+#[derive(Default)]
+pub struct NeededImages {
+    pub images: HashSet<String>,
+    /// A manager has confirmed that the cluster needs none of the others.
+    pub is_complete: bool,
 }
 
 impl ImagesService {
@@ -25,8 +35,12 @@ impl ImagesService {
     /// Ids of the listed images that services need. If no manager responds, those that no registry can supply again: a full
     /// disk may be what cost the quorum, so cleanup cannot wait for one.
     pub(super) async fn needed_by_services(&self) -> HashSet<String> {
+        self.query_needed().await.images
+    }
+
+    pub(super) async fn query_needed(&self) -> NeededImages {
         let Some(services) = self.services.read().clone() else {
-            return HashSet::new();
+            return NeededImages::default();
         };
         let listed = self.store.list().into_iter().map(|image| {
             let is_local = image.repo_digests.is_empty();
@@ -35,15 +49,18 @@ impl ImagesService {
         });
         let listed: Vec<(String, Vec<String>, bool)> = listed.collect();
         let names = listed.iter().flat_map(|(_, names, _)| names.clone()).collect();
-        let needed = services.needed(names).await.map(HashSet::<String>::from_iter);
+        let needed = services.needed(names).await;
         if let Err(error) = &needed {
             tracing::warn!(%error, "could not query which images services use; keeping all local-only images");
         }
         let kept = listed.into_iter().filter(|(_, names, is_local)| match &needed {
-            Ok(needed) => names.iter().any(|name| needed.contains(name)),
+            Ok(needed) => names.iter().any(|name| needed.images.contains(name)),
             Err(_) => *is_local,
         });
-        kept.map(|(id, ..)| id).collect()
+        NeededImages {
+            images: kept.map(|(id, ..)| id).collect(),
+            is_complete: needed.is_ok_and(|needed| needed.is_complete),
+        }
     }
 
     pub(super) async fn tag_as_copy(&self, id: &str, name: &str) -> Result<()> {
@@ -58,9 +75,12 @@ impl ImagesService {
         Ok(())
     }
 
-    /// What this node has under a tag or an id.
+    /// What this node has under a tag or an id. That counts as a use, because a deploy may rely on the response.
     pub fn tag_info(&self, name: &str) -> Option<TagInfo> {
-        self.store.tag_info(name)
+        let info = self.store.tag_info(name)?;
+        let ids = info.images.iter().map(|(id, _)| id.as_str());
+        self.releases.saw(ids, clock::now().0 / 1_000_000_000);
+        Some(info)
     }
 
     /// The bytes that spare copies may take. A tenth of the disk, and at most 2 GiB, is left to the running containers.
@@ -95,6 +115,7 @@ impl ImagesService {
         others: Arc<dyn Transport>,
         service: &str,
     ) -> Result<String> {
+        let foreign = self.service_claims.begin(&self.store);
         let (id, brought) = self
             .exchange
             .bring_pinned(pin, &self.releases.images(service), auth, others)
@@ -110,8 +131,9 @@ impl ImagesService {
             tracing::warn!(image = %id, %error, "could not tag the image of a task");
         }
         if brought {
+            self.claim(foreign, id.as_str(), service, false).await;
             let name = pin.name.clone().or_latest().familiar();
-            self.emit("pull", &name, &name);
+            self.emit_for_service("pull", &name, &name);
         }
         self.releases
             .note(service, id.as_str(), brought, clock::now().0 / 1_000_000_000);

@@ -368,7 +368,9 @@ impl ImagesService {
             }
             Deleted::Deleted(digest) => {
                 if images.contains(&digest) {
-                    self.pod_pulls.disown(&digest);
+                    self.pod_claims.disown(&digest);
+                    self.service_claims.disown(&digest);
+                    self.removals.send_replace(());
                     self.emit_why("delete", &digest, &digest, None, reason);
                 }
                 ImageDeleteItem {

@@ -4,6 +4,7 @@ mod commands;
 mod data;
 mod deployer;
 mod example;
+mod expiry;
 mod faults;
 mod grants;
 mod group_move;
