@@ -122,7 +122,7 @@ describe("revisions", () => {
   });
 
   it("ends the history before it removes a stack's services", async (t) => {
-    const page = await open(t, "shop");
+    const page = await open(t, "shop", { expected: /status of 404.*\/explain$/ });
     const [first] = await Promise.all([
       page.waitForResponse((response) => response.request().method() === "DELETE"),
       act(page, "Remove", "Remove", "shoal stack rm shop"),

@@ -252,7 +252,7 @@ describe("daily tasks", () => {
   });
 
   it("stops, starts, restarts and removes a stack", async (t) => {
-    const page = await signIn(t);
+    const page = await signIn(t, { expected: GONE });
     await go(page, "#/stacks/shop");
     await act(page, "Stop", "Stop", "shoal stack stop shop");
     await see(page, "0 of 0 containers running");
