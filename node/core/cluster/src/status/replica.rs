@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const START_TIME_MAX: Duration = Duration::from_secs(180);
+const OUTAGE_MAX: Duration = Duration::from_secs(20);
 const RECOVERY_MIN: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
@@ -75,7 +76,7 @@ impl Replica {
             Code::Pending | Code::PortUnreachable => known,
             _ => match replica.judge_restarts(slot, now) {
                 Some(code) => code,
-                None if is_slow(task, now) => Code::SlowStart,
+                None if is_slow(task, now) || is_outage(state, slot, task, now) => Code::SlowStart,
                 None if known == Code::Running && update_wait(state, service, slot).is_some() => {
                     Code::UpdateWaiting
                 }
@@ -199,6 +200,16 @@ fn has_crashed(task: &Task) -> bool {
 /// A task that ended by a fault of its node or by a promotion says nothing about the program.
 fn is_own_crash(task: &Task) -> bool {
     has_crashed(task) && !task.status.node_fault && task.stop_reason != Some(StopReason::Promoted)
+}
+
+/// A service that has run before, and now has no task but those that wait for their health check, serves nobody.
+fn is_outage(state: &State, slot: &Slot, task: &Task, now: Time) -> bool {
+    let is_serving = |other: &Arc<Task>| node_loss::is_serving(state, other);
+    task.status.state == TaskState::Starting
+        && task.job_iteration.is_none()
+        && now.since(task.meta.entered) > OUTAGE_MAX
+        && (slot.tasks.iter()).any(|old| is_over(old) && old.status.container.is_some())
+        && !state.tasks_of_service(&task.service_id).any(is_serving)
 }
 
 fn is_slow(task: &Task, now: Time) -> bool {

@@ -18,6 +18,9 @@ fn scene(history: &[(TaskState, &str)], condition: &str) -> Scene {
         from_value(json!({"RestartPolicy": {"Condition": condition}})).unwrap();
     for task in &mut scene.tasks {
         task.spec = Arc::new(scene.service.spec.task_template.clone());
+        if task.status.state == TaskState::Shutdown {
+            task.status.container = Some(Default::default());
+        }
     }
     scene
 }
@@ -63,6 +66,9 @@ fn every_consumer_reports_the_same_status() {
         (&[(Preparing, "")], "any", 5, "starting preparing progressing", false, ""),
         (&[(Starting, "")], "any", 5, "starting starting progressing", false, ""),
         (&[(Starting, "")], "any", 200, "starting slow-start progressing", true, ""),
+        (&[(Starting, "")], "any", 30, "starting starting progressing", false, ""),
+        (&[(Shutdown, ""), (Starting, "")], "any", 5, "starting starting progressing", false, ""),
+        (&[(Shutdown, ""), (Starting, "")], "any", 30, "starting slow-start progressing", true, ""),
         (&[(Starting, closed)], "any", 5, "starting port-unreachable failed", true, LOGS),
         (&[crash, (Ready, "")], "any", 5, "starting restarting progressing", true, LOGS),
         (&[crash, (Running, "")], "any", 5, "running running converged", false, ""),

@@ -85,6 +85,7 @@ impl Operator<'_> {
             Flaw::NoProgram => service["command"] = json!(["/missing"]),
             Flaw::Unhealthy => {
                 service["healthcheck"] = json!({"test": ["CMD", "false"], "interval": "1s", "retries": 2});
+                service["deploy"]["labels"]["shoal.update.progress-deadline"] = "8s".into();
             }
         }
         file
