@@ -1,4 +1,5 @@
 //! The order of an update where the file sets none: a service that takes requests starts its successor first.
+//! A rollback follows the order of the update.
 
 use crate::{Service, Stack};
 use shoal_api_types::labels::HTTP_HOST;
@@ -10,7 +11,7 @@ const START_FIRST: &str = "start-first";
 
 /// A deployed service that stops first keeps doing so.
 pub(crate) fn apply(stack: &Stack, service: &Service, old: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
-    if stack.target.lacks_records || !gains(stack, spec) {
+    if stack.target.lacks_records {
         return;
     }
     let starts_first =
@@ -22,15 +23,16 @@ pub(crate) fn apply(stack: &Stack, service: &Service, old: Option<&ServiceSpec>,
         };
         config.get_or_insert(one_at_a_time).order = START_FIRST.into();
     };
-    if !service.has_update_order && old.is_none_or(|old| starts_first(&old.update_config)) {
+    if !service.has_update_order
+        && old.is_none_or(|old| starts_first(&old.update_config))
+        && gains(stack, spec)
+    {
         set(&mut spec.update_config);
     }
-    if !service.has_rollback_order
-        && starts_first(&spec.update_config)
-        && old.map_or(!service.has_update_order, |old| {
-            starts_first(&old.rollback_config)
-        })
-    {
+    // An unchanged file must not change the service, which would lose its previous spec.
+    let keeps_own =
+        |old: &ServiceSpec| starts_first(&old.update_config) && !starts_first(&old.rollback_config);
+    if !service.has_rollback_order && starts_first(&spec.update_config) && !old.is_some_and(keeps_own) {
         set(&mut spec.rollback_config);
     }
     defaults::complete(spec);

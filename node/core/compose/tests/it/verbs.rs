@@ -108,6 +108,33 @@ fn new_stateless_servers_start_their_successor_first() {
 }
 
 #[test]
+fn a_rollback_follows_the_order_of_the_update() {
+    let step = |cluster: &Cluster, keys: &str| {
+        let stack = stack(&format!("a: {{image: a, {keys}}}"));
+        let step = plan(&stack, cluster, &[], false).steps.remove(0);
+        let config = step.spec.rollback_config;
+        (config.is_some_and(|it| it.order == "start-first"), step.action)
+    };
+    let explicit = "deploy: {update_config: {order: start-first}}";
+    let both = "deploy: {update_config: {order: start-first}, rollback_config: {order: stop-first}}";
+    for (keys, starts_first) in [
+        (PORT, true),
+        (explicit, true),
+        (&format!("{PORT}, {explicit}"), true),
+        (&format!("{PORT}, {both}"), false),
+        ("init: true", false),
+    ] {
+        assert_eq!(step(&cluster(), keys).0, starts_first, "{keys}");
+    }
+    let mut cluster = deployed(&format!("a: {{image: a, {explicit}}}"));
+    assert_eq!(step(&cluster, explicit), (true, Action::Keep));
+    // As an earlier release has stored it.
+    cluster.services[0].spec.rollback_config = None;
+    assert_eq!(step(&cluster, explicit), (false, Action::Keep));
+    assert_eq!(step(&deployed("a: {image: a}"), explicit), (true, Action::Update));
+}
+
+#[test]
 fn only_the_loss_of_a_deployed_value_is_refused() {
     let warning = r#"warning: The "PW" variable is not set. Defaulting to a blank string."#;
     let variables = Vec::from_iter(unset::variables(&[warning.into(), "other".into()]));
