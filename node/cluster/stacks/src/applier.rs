@@ -6,8 +6,8 @@ use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use shoal_api_client::Client;
 use shoal_api_types::Timestamp;
-use shoal_api_types::swarm::{Differences, OutputLine, RevisionOutcome, Tone};
-use shoal_node_core_compose::Live;
+use shoal_api_types::swarm::{Differences, OutputLine, RevisionOutcome, Service, Tone};
+use shoal_node_core_compose::{Live, differences};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -91,6 +91,12 @@ impl Checkpoint {
         self.planned.keys().chain(&self.pruned).cloned().collect()
     }
 
+    pub(crate) fn plan_removal(&mut self, old: &Service) {
+        if self.pruned.insert(old.spec.name.clone()) {
+            differences::add(&mut self.differences, Some(&old.spec), None);
+        }
+    }
+
     pub(crate) fn end(&self, outcome: RevisionOutcome, result: Result<String, String>) -> Ending {
         Ending {
             outcome,
@@ -120,7 +126,11 @@ impl Applier<'_> {
         self.host.print(Tone::Warning.line(text));
     }
 
-    pub(crate) fn warn_of(&self, service: &str, warnings: Vec<String>) {
+    /// Omits that one of the services `leaving` still has the route.
+    pub(crate) fn warn_of(&self, service: &str, mut warnings: Vec<String>, leaving: &[&Service]) {
+        for old in leaving {
+            warnings.retain(|warning| !warning.contains(&format!("is routed to service {}:", old.spec.name)));
+        }
         for warning in warnings {
             self.warn(format!("{service}: {warning}"));
         }

@@ -1,10 +1,12 @@
 //! A deploy from its first write to its outcome, with the return to the last good revision.
 
 use crate::applier::{Applier, Checkpoint, Ending, Failure};
+use crate::rollback::Rollback;
 use crate::watch::Options;
 use crate::writes::Deploy;
 use crate::{api, restore};
 use anyhow::{Result, bail};
+use shoal_api_types::access::Role;
 use shoal_api_types::swarm::RevisionOutcome;
 use shoal_node_core_compose::history::Target;
 use shoal_node_core_compose::{Findings, restore as decide};
@@ -33,7 +35,7 @@ impl Applier<'_> {
             },
         };
         checkpoint.failure = Some(failure.clone());
-        let (outcome, state) = match self.reason_to_stay(deploy, fallback, &checkpoint, &failure) {
+        let (outcome, state) = match self.reason_to_stay(deploy, fallback, &checkpoint, &failure).await {
             Some(state) => (RevisionOutcome::Failed, state),
             None => {
                 self.host.save(&checkpoint).await;
@@ -42,7 +44,7 @@ impl Applier<'_> {
                     Ok(left) if left.is_untouched && checkpoint.changed().is_empty() => {
                         (RevisionOutcome::Returned, UNCHANGED.into())
                     }
-                    returned => self.describe_return(fallback, returned),
+                    returned => self.describe_return(fallback, returned).await,
                 }
             }
         };
@@ -80,7 +82,8 @@ impl Applier<'_> {
             is_fatal: Some(&returns),
         };
         let awaited = checkpoint.awaited.as_deref().unwrap_or_default();
-        self.watch(restore::watched(awaited), options).await
+        self.watch(restore::watched(awaited), options).await?;
+        Ok(self.remove_rest(&checkpoint.pruned).await?)
     }
 
     fn summary(&self, deploy: &Deploy, checkpoint: &Checkpoint) -> String {
@@ -95,18 +98,18 @@ impl Applier<'_> {
     }
 
     /// The state that a failed deploy leaves, unless it returns.
-    fn reason_to_stay(
+    async fn reason_to_stay(
         &self,
         deploy: &Deploy,
         fallback: &Target,
         checkpoint: &Checkpoint,
         failure: &Failure,
     ) -> Option<String> {
-        let stays = |why: &str| {
+        let stays = async |why: &str| {
             let (stack, good) = (self.stack, name_of(fallback));
-            format!(
-                "The failed version stays, because {why}: `shoal stack rollback {stack}` returns to {good}"
-            )
+            let plain = format!("`shoal stack rollback {stack}` returns to {good}");
+            let advice = self.detour(fallback).await.unwrap_or(plain);
+            format!("The failed version stays, because {why}: {advice}")
         };
         let explicit = failure.services.iter().find(|name| keeps_failure(deploy, name));
         Some(match explicit {
@@ -115,8 +118,8 @@ impl Applier<'_> {
             _ if fallback.services.is_empty() => {
                 "The stack has no good revision to return to: remove the cause, then deploy again".into()
             }
-            _ if deploy.keep_failed => stays("of --keep-failed or --allow-pending"),
-            Some(name) => stays(&format!("of the failure_action of {name}")),
+            _ if deploy.keep_failed => stays("of --keep-failed or --allow-pending").await,
+            Some(name) => stays(&format!("of the failure_action of {name}")).await,
             None => return None,
         })
     }
@@ -174,15 +177,19 @@ impl Applier<'_> {
         }
     }
 
-    fn describe_return(&self, fallback: &Target, returned: Result<Remainder>) -> (RevisionOutcome, String) {
+    async fn describe_return(
+        &self,
+        fallback: &Target,
+        returned: Result<Remainder>,
+    ) -> (RevisionOutcome, String) {
         let (stack, good) = (self.stack, name_of(fallback));
         let Remainder { held, notes, .. } = match returned {
             Ok(remainder) => remainder,
             Err(error) => {
                 let why = api::message(&error);
-                let remedy = format!(
-                    "`shoal stack ps {stack}` shows what runs now, and `shoal stack rollback {stack}` tries again"
-                );
+                let plain = format!("`shoal stack rollback {stack}` tries again");
+                let advice = self.detour(fallback).await.unwrap_or(plain);
+                let remedy = format!("`shoal stack ps {stack}` shows what runs now, and {advice}");
                 return (
                     RevisionOutcome::Failed,
                     format!("Could not return to {good}: {why}\n{remedy}"),
@@ -191,19 +198,37 @@ impl Applier<'_> {
         };
         let indented = |lines: &[String]| lines.iter().map(|line| format!("\n  {line}")).collect::<String>();
         let (held, notes) = (indented(&held), indented(&notes));
-        match held.is_empty() {
-            true => (
-                RevisionOutcome::Returned,
-                format!("Stack {stack} has returned to {good}{notes}"),
-            ),
-            false => (
-                RevisionOutcome::Failed,
-                format!(
-                    "Stack {stack} has returned to {good}, except for:{held}{notes}\n\
-                     If the earlier version can use the data as it is now, confirm with `shoal stack rollback {stack}`"
-                ),
-            ),
+        if held.is_empty() {
+            let state = format!("Stack {stack} has returned to {good}{notes}");
+            return (RevisionOutcome::Returned, state);
         }
+        let advice = match self.detour(fallback).await {
+            Some(detour) => format!("Check that the earlier version can use the data as it is now; {detour}"),
+            None => format!(
+                "If the earlier version can use the data as it is now, confirm with `shoal stack rollback {stack}`"
+            ),
+        };
+        let state = format!("Stack {stack} has returned to {good}, except for:{held}{notes}\n{advice}");
+        (RevisionOutcome::Failed, state)
+    }
+
+    /// What to do if a plain rollback would not reach `fallback`. The rollback's own check decides that.
+    async fn detour(&self, fallback: &Target) -> Option<String> {
+        let live = self.host.live().await.ok()?;
+        let rollback = Rollback {
+            target: fallback,
+            leave_data: &[],
+            role: Role::Deployer,
+        };
+        let plan = self.plan_rollback(&rollback, &live).await.ok()?;
+        let mut obstacles = self.refusals(&rollback, &live, &plan).await.ok()?;
+        // Without a stored revision, a rollback knows no removed service.
+        if fallback.number.is_none() && plan.writes.iter().any(|write| write.deployed.is_none()) {
+            obstacles = "\n  deploy the earlier file with --prune".into();
+        }
+        let (stack, good) = (self.stack, name_of(fallback));
+        (!obstacles.is_empty())
+            .then(|| format!("`shoal stack rollback {stack}` alone cannot return to {good}:{obstacles}"))
     }
 }
 

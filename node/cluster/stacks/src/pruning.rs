@@ -1,4 +1,4 @@
-//! Removes services: for `stack deploy --prune`, and those that a failed deploy has added.
+//! Removes services: for `stack deploy --prune`, those that a failed deploy has added, and those in a rollback's way.
 
 use crate::applier::Applier;
 use crate::{api, changes};
@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use http::HeaderMap;
 use shoal_api_client::Error;
 use shoal_api_types::swarm::{Node, Service, Task};
+use std::collections::BTreeSet;
 
 impl Applier<'_> {
     /// Makes room for a successor. The services still exist while their tasks stop, so an interrupted deploy has removed nothing.
@@ -51,6 +52,19 @@ impl Applier<'_> {
             self.host.print(changes::removed("service", &service.spec.name));
         }
         Ok(())
+    }
+
+    /// Removes those of the services that have served until their successors were ready.
+    pub(crate) async fn remove_rest(&self, names: &BTreeSet<String>) -> Result<()> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        self.retry(async || {
+            let all: Vec<Service> = api::objects(self.client, "/services", self.stack).await?;
+            let rest: Vec<&Service> = all.iter().filter(|it| names.contains(&it.spec.name)).collect();
+            self.remove(&rest).await
+        })
+        .await
     }
 
     /// Creates the services again if the daemon has refused their successor. After any other failure, that may exist.

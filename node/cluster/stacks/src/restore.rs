@@ -27,7 +27,8 @@ impl Applier<'_> {
         self.remove(&plan.removed).await?;
         for write in &plan.writes {
             let (name, sent) = (&write.spec.name, self.write_earlier(write, leave_data).await);
-            self.warn_of(name, sent.with_context(|| format!("could not roll back {name}"))?);
+            let warnings = sent.with_context(|| format!("could not roll back {name}"))?;
+            self.warn_of(name, warnings, &plan.outgoing);
             self.host.print(match write.deployed {
                 Some(_) => Tone::Plain.line(format!("Rolling back {name}")),
                 None => changes::created("service", name),
@@ -38,11 +39,15 @@ impl Applier<'_> {
 
     /// What shows which image has run on which data.
     pub(crate) async fn read_traces(&self) -> Result<(Vec<Task>, Vec<VolumeRecord>)> {
-        let records = match self.client.get("/shoal/volume-records").await {
-            Err(error) if api::is_unavailable(&error) => Vec::new(),
-            records => records?,
-        };
+        let records = self.read_records().await?;
         Ok((api::objects(self.client, "/tasks", self.stack).await?, records))
+    }
+
+    pub(crate) async fn read_records(&self) -> Result<Vec<VolumeRecord>> {
+        match self.client.get("/shoal/volume-records").await {
+            Err(error) if api::is_unavailable(&error) => Ok(Vec::new()),
+            records => Ok(records?),
+        }
     }
 
     /// Whether the service's previous spec may start unasked, even for a moment.
@@ -66,19 +71,37 @@ impl Applier<'_> {
                 result => return result.map(|()| Vec::new()),
             }
         }
-        let mut path = api::write_path(write.deployed);
-        if write.is_rollback() {
-            path += "&asRollback=1";
-        }
         let spec = confirmed(&write.spec, leave_data);
-        api::send(self.client, &path, &spec, api::login(write.login)).await
+        let send = async |deployed: Option<&Service>| {
+            api::send(
+                self.client,
+                &path(write, deployed),
+                &spec,
+                api::login(write.login),
+            )
+            .await
+        };
+        let warnings = send(write.deployed).await?;
+        // Only an update can pass its dependencies.
+        if write.deployed.is_none() && write.is_rollback() {
+            let created: Service = self.client.get(&format!("/services/{}", spec.name)).await?;
+            send(Some(&created)).await?;
+        }
+        Ok(warnings)
+    }
+}
+
+fn path(write: &Write<'_>, deployed: Option<&Service>) -> String {
+    match deployed.is_some() && write.is_rollback() {
+        true => api::write_path(deployed) + "&asRollback=1",
+        false => api::write_path(deployed),
     }
 }
 
 /// The services whose tasks the plan may stop.
 pub(crate) fn stopped_by(plan: &Restoration<'_>) -> BTreeSet<String> {
     let written = plan.writes.iter().filter_map(|write| write.deployed);
-    let all = written.chain(plan.removed.iter().copied());
+    let all = written.chain(plan.leaving());
     all.map(|service| service.spec.name.clone()).collect()
 }
 
@@ -110,7 +133,7 @@ pub(crate) fn watched(awaited: &[Awaited]) -> Vec<Watched> {
 pub(crate) fn request(write: &Write<'_>, leave_data: &[String]) -> PlannedRequest {
     let (path, spec) = match write.deployed.filter(|_| write.is_previous()) {
         Some(service) => (api::rollback_path(service), &service.spec),
-        None => (api::write_path(write.deployed), &write.spec),
+        None => (path(write, write.deployed), &write.spec),
     };
     post(path, Some(json!(confirmed(spec, leave_data))), &write.spec.name)
 }

@@ -2,14 +2,18 @@
 
 use crate::api::start_path;
 use crate::applier::{Applier, Awaited, Checkpoint, Ending, Failure};
-use crate::writes::post;
+use crate::watch::Options;
+use crate::writes::{delete, post};
 use crate::{api, restore};
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use shoal_api_types::access::Role;
-use shoal_api_types::swarm::{PlannedRequest, RevisionOutcome, Service, Tone, VolumePlan, VolumePlanRequest};
+use shoal_api_types::swarm::{
+    Node, PlannedRequest, RevisionOutcome, Service, ServiceSpec, Tone, VolumePlan, VolumePlanRequest,
+};
 use shoal_node_core_compose::history::Target;
 use shoal_node_core_compose::restore::{self as decide, Restoration};
-use shoal_node_core_compose::{Live, confirmed, differences, volumes, waves};
+use shoal_node_core_compose::{Live, confirmed, differences, removal, volumes, waves};
+use std::collections::BTreeSet;
 
 pub struct Rollback<'a> {
     pub target: &'a Target,
@@ -17,37 +21,46 @@ pub struct Rollback<'a> {
     pub role: Role,
 }
 
-impl Rollback<'_> {
-    fn plan<'a>(&'a self, live: &'a [Live]) -> Restoration<'a> {
-        decide::rollback(live, &self.target.services, self.role >= Role::Deployer)
-    }
-}
-
 impl Applier<'_> {
+    pub(crate) async fn plan_rollback<'a>(
+        &self,
+        rollback: &Rollback<'a>,
+        live: &'a [Live],
+    ) -> Result<Restoration<'a>> {
+        let (records, is_deployer) = (self.read_records().await?, rollback.role >= Role::Deployer);
+        Ok(decide::rollback(live, rollback.target, &records, is_deployer))
+    }
+
+    /// As indented lines, each with its remedy.
+    pub(crate) async fn refusals(
+        &self,
+        rollback: &Rollback<'_>,
+        live: &[Live],
+        plan: &Restoration<'_>,
+    ) -> Result<String> {
+        if !plan.findings.refusals.is_empty() {
+            return Ok(indented(&plan.findings.refusals));
+        }
+        let refused = self.plan_volumes(rollback, live, plan).await?.refusals;
+        Ok(indented(
+            refused.iter().map(|it| format!("{}: {}", it.service, it.message)),
+        ))
+    }
+
     /// Fails if the rollback is refused or has nothing to do. Returns its requests, for the checks of roles and plugins.
     pub async fn check_rollback(&self, rollback: &Rollback<'_>) -> Result<Vec<PlannedRequest>> {
         let (stack, live) = (self.stack, self.host.live().await?);
-        let plan = rollback.plan(&live);
-        let indented = |line: String| format!("\n  {line}");
-        let refused = self
-            .plan_volumes(rollback, &live, &plan)
-            .await?
-            .refusals
-            .into_iter();
-        let refused = refused.map(|refusal| format!("{}: {}", refusal.service, refusal.message));
-        let refusals = plan
-            .findings
-            .refusals
-            .iter()
-            .map(ToString::to_string)
-            .chain(refused);
-        let refusals: String = refusals.map(indented).collect();
+        let plan = self.plan_rollback(rollback, &live).await?;
+        let mut refusals = self.refusals(rollback, &live, &plan).await?;
+        let is_idle = plan.writes.is_empty() && plan.leaving().next().is_none();
+        if is_idle {
+            refusals += &indented(&plan.held);
+        }
         if !refusals.is_empty() {
             bail!("stack {stack} cannot be rolled back, and nothing was changed:{refusals}");
         }
-        if plan.writes.is_empty() && !rollback.target.ends_failure {
-            let notes = rollback.target.notes.iter().chain(&plan.findings.notes);
-            let notes: String = notes.map(ToString::to_string).map(indented).collect();
+        if is_idle && !rollback.target.ends_failure {
+            let notes = indented(rollback.target.notes.iter().chain(&plan.findings.notes));
             bail!("stack {stack} has nothing to roll back{notes}");
         }
         let writes = plan
@@ -56,27 +69,40 @@ impl Applier<'_> {
             .map(|write| restore::request(write, rollback.leave_data));
         let starts = to_start(&live, &plan).into_iter();
         let starts = starts.map(|service| post(start_path(&service), None, &service.spec.name));
-        Ok(writes.chain(starts).collect())
+        Ok(writes.chain(starts).chain(plan.leaving().map(delete)).collect())
     }
 
     pub async fn roll_back(&self, rollback: &Rollback<'_>, mut checkpoint: Checkpoint) -> Ending {
-        match self.apply_rollback(rollback, &mut checkpoint).await {
-            Ok(()) => {
-                let to = rollback
-                    .target
-                    .number
-                    .map(|number| format!(" to revision {number}"));
-                let summary = format!("Stack {} is rolled back{}", self.stack, to.unwrap_or_default());
-                checkpoint.end(RevisionOutcome::Succeeded, Ok(summary))
-            }
-            Err(failure) => {
-                let error = failure.error.clone();
-                checkpoint.failure = Some(failure);
-                checkpoint.end(RevisionOutcome::Failed, Err(error))
-            }
-        }
+        let (stack, number) = (self.stack, rollback.target.number);
+        let to = number.map_or_else(String::new, |number| format!(" to revision {number}"));
+        let summary = format!("Stack {stack} is rolled back{to}");
+        let (outcome, failure) = match self.apply_rollback(rollback, &mut checkpoint).await {
+            Err(failure) => (RevisionOutcome::Failed, failure),
+            Ok(()) => match self
+                .await_earlier(rollback, &checkpoint, |spec| spec.mode.is_job())
+                .await
+            {
+                Ok(()) => return checkpoint.end(RevisionOutcome::Succeeded, Ok(summary)),
+                Err(failure) if failure.is_overruled || failure.services.is_empty() => {
+                    (RevisionOutcome::Failed, failure)
+                }
+                // These versions serve, so a later failure must return to them.
+                Err(mut failure) => {
+                    failure.error += &format!(
+                        "\n{summary} and serves, but the job has not completed. An earlier migration may refuse newer data\n\
+                         If the job is needed, remove the cause and run `shoal service run {}`",
+                        failure.services[0]
+                    );
+                    (RevisionOutcome::Succeeded, failure)
+                }
+            },
+        };
+        let error = failure.error.clone();
+        checkpoint.failure = Some(failure);
+        checkpoint.end(outcome, Err(error))
     }
 
+    /// Ends when the target's services serve.
     async fn apply_rollback(
         &self,
         rollback: &Rollback<'_>,
@@ -92,17 +118,50 @@ impl Applier<'_> {
             checkpoint.awaited = Some(awaited);
             self.host.save(checkpoint).await;
         }
-        if self.detach {
+        let live = self.retry(async || self.host.live().await).await?;
+        let rest = self
+            .retry(async || self.plan_rollback(rollback, &live).await)
+            .await?;
+        let gets_route =
+            |spec: &ServiceSpec| rest.outgoing.iter().any(|old| removal::shares_route(old, spec));
+        self.await_earlier(rollback, checkpoint, gets_route).await?;
+        let outgoing: BTreeSet<_> = rest.outgoing.iter().map(|old| old.spec.name.clone()).collect();
+        self.remove_rest(&outgoing).await?;
+        self.await_earlier(rollback, checkpoint, |spec| !spec.mode.is_job())
+            .await?;
+        if !rest.held.is_empty() {
+            let (stack, held) = (self.stack, indented(&rest.held));
+            let remedy = format!("A deployer's `shoal stack rollback {stack}` completes it");
+            return Err(anyhow!("stack {stack} is rolled back, except for:{held}\n{remedy}").into());
+        }
+        Ok(())
+    }
+
+    /// Waits for those of the awaited services whose earlier spec is `chosen`.
+    async fn await_earlier(
+        &self,
+        rollback: &Rollback<'_>,
+        checkpoint: &Checkpoint,
+        chosen: impl Fn(&ServiceSpec) -> bool,
+    ) -> Result<(), Failure> {
+        let specs = rollback.target.services.iter().map(|version| &version.spec);
+        let names: BTreeSet<&String> = specs.filter(|spec| chosen(spec)).map(|spec| &spec.name).collect();
+        let mut watched = restore::watched(checkpoint.awaited.as_deref().unwrap_or_default());
+        watched.retain(|one| names.contains(&one.name));
+        if self.detach || watched.is_empty() {
             return Ok(());
         }
-        let awaited = checkpoint.awaited.as_deref().unwrap_or_default();
-        self.watch(restore::watched(awaited), Default::default()).await
+        let options = Options {
+            hides_unchanged: true,
+            is_fatal: None,
+        };
+        self.watch(watched, options).await
     }
 
     /// Prints the notes and the volumes, and waits for running jobs.
     async fn announce(&self, rollback: &Rollback<'_>) -> Result<()> {
         let live = self.host.live().await?;
-        let plan = rollback.plan(&live);
+        let plan = self.plan_rollback(rollback, &live).await?;
         for note in rollback.target.notes.iter().chain(&plan.findings.notes) {
             self.warn(format!("note: {note}"));
         }
@@ -120,7 +179,7 @@ impl Applier<'_> {
         awaited: &mut Vec<Awaited>,
     ) -> Result<()> {
         let live = self.host.live().await?;
-        let mut plan = rollback.plan(&live);
+        let mut plan = self.plan_rollback(rollback, &live).await?;
         if let Some(refusal) = plan.findings.refusals.first() {
             bail!("could not roll back {refusal}");
         }
@@ -138,19 +197,46 @@ impl Applier<'_> {
                 .or_insert(version);
             version == before || !write.spec.mode.is_job()
         });
+        plan.leaving().for_each(|old| checkpoint.plan_removal(old));
         self.host.save(checkpoint).await;
         restore::await_plan(awaited, &plan);
-        self.restore(&plan, rollback.leave_data).await?;
+        let replaced = std::mem::take(&mut plan.removed);
+        if !replaced.is_empty() {
+            let nodes: Vec<Node> = self.client.get("/nodes").await?;
+            self.make_room(&replaced, &nodes).await?;
+        }
+        if let Err(error) = self.restore(&plan, rollback.leave_data).await {
+            self.undo_removal(&replaced, &error).await;
+            return Err(error);
+        }
         for service in &started {
             self.client.post(&start_path(service)).await?;
             self.host
                 .print(Tone::Plain.line(format!("Starting {}", service.spec.name)));
         }
-        for name in checkpoint
-            .planned
-            .keys()
-            .chain(started.iter().map(|service| &service.spec.name))
-        {
+        let mut names: BTreeSet<&String> = checkpoint.planned.keys().collect();
+        names.extend(started.iter().map(|service| &service.spec.name));
+        // A revision is good only if its untouched services serve too.
+        let stored = rollback
+            .target
+            .number
+            .iter()
+            .flat_map(|_| &rollback.target.services);
+        let stored: BTreeSet<&String> = stored.map(|version| &version.spec.name).collect();
+        for Service { spec, stopped, .. } in live.iter().map(|now| &now.service) {
+            let name = &spec.name;
+            if spec.mode.is_job() || !stored.contains(name) || names.contains(name) {
+                continue;
+            }
+            if *stopped {
+                self.warn(format!(
+                    "note: {name}: stays stopped, until `shoal service start {name}`"
+                ));
+            } else {
+                names.insert(name);
+            }
+        }
+        for name in names {
             if awaited.iter().all(|one| one.name != *name) {
                 awaited.push(Awaited {
                     name: name.clone(),
@@ -173,13 +259,15 @@ impl Applier<'_> {
             return Ok(VolumePlan::default());
         }
         let is_written = |name: &str| plan.writes.iter().any(|write| write.spec.name == name);
+        let pruned: Vec<String> = plan.leaving().map(|old| old.spec.name.clone()).collect();
         let kept = live
             .iter()
-            .filter(|now| !is_written(now.name()))
+            .filter(|now| !is_written(now.name()) && !pruned.contains(&now.service.spec.name))
             .map(|now| &now.service.spec);
         let specs = plan.writes.iter().map(|write| &write.spec).chain(kept);
         let request = VolumePlanRequest {
             services: specs.map(|spec| confirmed(spec, rollback.leave_data)).collect(),
+            pruned,
             ..VolumePlanRequest::default()
         };
         let mut planned = match api::plan_volumes(self.client, self.stack, &request).await {
@@ -192,6 +280,10 @@ impl Applier<'_> {
             .retain(|volume| volume.services.iter().any(|name| is_written(name)));
         Ok(planned)
     }
+}
+
+fn indented(lines: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+    lines.into_iter().map(|line| format!("\n  {line}")).collect()
 }
 
 /// A rollback starts a stopped service, which needs the rest of its stack. Dependencies come first.

@@ -65,10 +65,7 @@ impl Applier<'_> {
                 )),
             }
         }
-        requests.extend(plan.pruned.iter().map(|old| PlannedRequest {
-            method: "DELETE".into(),
-            ..post(format!("/services/{}", old.id), None, &old.spec.name)
-        }));
+        requests.extend(plan.pruned.iter().copied().map(delete));
         Ok(requests)
     }
 
@@ -144,7 +141,7 @@ impl Applier<'_> {
                 self.host.print(changes::started(&step.spec.name));
             }
             match self.write_service(step, deploy.login(step)).await {
-                Ok(warnings) => self.warn_of(&step.spec.name, warnings),
+                Ok(warnings) => self.warn_of(&step.spec.name, warnings, &pruned),
                 Err(error) => {
                     self.undo_removal(&replaced, &error).await;
                     let key = &step.service.key;
@@ -152,6 +149,8 @@ impl Applier<'_> {
                 }
             }
         }
+        let creates_service = checkpoint.planned.values().any(|writes| *writes == 0);
+        pruned.retain(|old| self.detach || !removal::awaits_successor(old, &plan.steps, creates_service));
         self.remove(&pruned).await?;
         let awaited = |step: &Step<'_>| Awaited {
             name: step.spec.name.clone(),
@@ -231,9 +230,7 @@ fn record_plan(plan: &mut Plan<'_>, cluster: &Cluster, checkpoint: &mut Checkpoi
         }
     }
     for old in &plan.pruned {
-        if checkpoint.pruned.insert(old.spec.name.clone()) {
-            differences::add(&mut checkpoint.differences, Some(&old.spec), None);
-        }
+        checkpoint.plan_removal(old);
     }
     checkpoint.planned.len() + checkpoint.pruned.len() > known
 }
@@ -311,6 +308,13 @@ fn renewed_certificates<'a>(stack: &'a Stack, before: &Cluster, after: &Cluster)
         .filter_map(|service| service.spec.labels.get(HTTP_TLS)?.strip_prefix("secret:"))
         .filter(|name| id(before, name).is_some_and(|old| Some(old) != id(after, name)))
         .collect()
+}
+
+pub(crate) fn delete(old: &Service) -> PlannedRequest {
+    PlannedRequest {
+        method: "DELETE".into(),
+        ..post(format!("/services/{}", old.id), None, &old.spec.name)
+    }
 }
 
 pub(crate) fn post(path: String, body: Option<serde_json::Value>, subject: &str) -> PlannedRequest {

@@ -1,7 +1,7 @@
 //! When `--prune` removes a service, and which volumes `stack rm --volumes` deletes.
 
-use crate::STACK_LABEL;
 use crate::placement::shares_data;
+use crate::{STACK_LABEL, Step};
 use shoal_api_types::labels::{ADDRESSES, RESERVED_ADDRESSES, ServiceOptions};
 use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::swarm::{Service, ServiceSpec};
@@ -10,10 +10,8 @@ use shoal_node_core_cluster::http;
 
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 
-/// Whether a pruned service must go before `new` is written, because that takes over its data, port, route or address. Any other
-/// goes after all writes.
+/// Whether a service must go before `new` is written, because that takes over its data, port or address.
 pub fn must_precede(old: &Service, new: &ServiceSpec) -> bool {
-    let hosts = |spec: &ServiceSpec| http::requested(spec).ok().flatten().map(|routes| routes.hosts);
     let has_address = |spec: &ServiceSpec| {
         let mut container = spec.task_template.container_spec.iter();
         spec.labels.contains_key(RESERVED_ADDRESSES)
@@ -32,12 +30,27 @@ pub fn must_precede(old: &Service, new: &ServiceSpec) -> bool {
         .ports
         .iter()
         .any(|port| published(port.published_port))
-        || hosts(&old.spec)
-            .zip(hosts(new))
-            .is_some_and(|(theirs, own)| own.iter().any(|host| theirs.contains(host)))
         || (has_address(&old.spec) && has_address(new))
         || old.spec.task_template.mounts().any(is_common)
         || shares_data(&old.spec, new)
+}
+
+/// Both may run. The one that has the route keeps it until it is removed.
+pub fn shares_route(old: &Service, new: &ServiceSpec) -> bool {
+    let routes = |spec: &ServiceSpec| http::requested(spec).ok().flatten();
+    routes(&old.spec)
+        .zip(routes(new))
+        .is_some_and(|(theirs, own)| theirs.path == own.path && !theirs.hosts.is_disjoint(&own.hosts))
+}
+
+/// Whether a pruned service that is in nobody's way serves until the deploy is ready, because it may have been renamed.
+pub fn awaits_successor(old: &Service, steps: &[Step<'_>], creates_service: bool) -> bool {
+    // A new service may need its room, and a job must not start once it has left the file.
+    let resources = old.spec.task_template.resources.as_ref();
+    let reserved = resources.and_then(|resources| resources.reservations.as_ref());
+    let takes_room = reserved.is_some_and(|reserved| *reserved != Default::default());
+    steps.iter().any(|step| shares_route(old, &step.spec))
+        || (creates_service && !takes_room && !old.spec.mode.is_job())
 }
 
 #[derive(Debug, PartialEq, Eq)]

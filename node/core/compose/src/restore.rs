@@ -1,9 +1,10 @@
 //! The writes that return a stack to earlier versions: all of them for `stack rollback`, and the safe ones after a failed deploy.
 
+use crate::history::Target;
 use crate::jobs::runs_once;
 use crate::placement::{constraints, constraints_mut};
-use crate::replicas::update_state;
-use crate::stack::{needs, sort_by_dependencies};
+use crate::replicas::{is_paused, update_state};
+use crate::stack::{dependencies, needs, sort_by_dependencies};
 use crate::version::{Live, exact_image, find, has_same_image, is_same, set_image};
 use crate::{Finding, Findings, removal, undo};
 use shoal_api_types::labels::{ServiceOptions, Shared};
@@ -15,17 +16,21 @@ use shoal_raft_objects::{self as stored, ServiceImage, ServiceVersion, image_of}
 use std::collections::{BTreeMap, BTreeSet};
 
 const PIN: &str = "node.id==";
+const JOB_STAYS_REMOVED: &str = "stays removed, because the job would run again";
 
 #[derive(Default)]
 pub struct Restoration<'a> {
     /// Dependencies first.
     pub writes: Vec<Write<'a>>,
+    /// Before the writes.
     pub removed: Vec<&'a Service>,
+    /// Removed once the service that gets their route back is ready.
+    pub outgoing: Vec<&'a Service>,
     /// Services that have the earlier version already, but not yet all its tasks.
     pub under_way: Vec<&'a Service>,
     /// Jobs that would otherwise run unattended, once their dependencies are met.
     pub stopped: Vec<&'a Service>,
-    /// Services that keep the failed version until the user confirms, with the reason.
+    /// Services that do not get the earlier version, with the reason.
     pub held: Vec<Finding>,
     pub findings: Findings,
 }
@@ -35,7 +40,7 @@ pub struct Write<'a> {
     pub deployed: Option<&'a Service>,
     pub spec: ServiceSpec,
     pub login: &'a str,
-    /// It is part of a return, which must not wait for a job that has failed or is stopped.
+    /// It must not wait for a job that has failed, is stopped, or may refuse newer data.
     is_return: bool,
 }
 
@@ -63,31 +68,46 @@ pub struct Failure<'a> {
     pub had_other_image: &'a BTreeSet<String>,
 }
 
-/// For `stack rollback`. Services that the target lacks stay, since they may have data.
-pub fn rollback<'a>(live: &'a [Live], target: &'a [ServiceVersion], may_create: bool) -> Restoration<'a> {
+/// For `stack rollback`. Services that the target lacks stay, since they may have data, unless they are in the place of one that it has.
+pub fn rollback<'a>(
+    live: &'a [Live],
+    target: &'a Target,
+    records: &[VolumeRecord],
+    is_deployer: bool,
+) -> Restoration<'a> {
+    // An inferred target also has the specs that stay for want of a better one.
+    let (is_good, target) = (target.number.is_some(), &target.services[..]);
     let mut plan = Restoration::default();
-    let mut earlier = Vec::new();
+    let (mut earlier, mut stalled, mut added) = (Vec::new(), Vec::new(), Vec::new());
     for now in live {
-        match find(target, now.name()) {
-            Some(version) => match spec_for(now, version) {
-                Some(spec) => earlier.push((&now.service, spec)),
-                None => plan.keep(now),
-            },
-            None => plan.note(now.name(), "stays, because it has no previous version"),
+        let is_stalled = || is_held(&now.service) || (!now.service.stopped && is_paused(&now.service));
+        match find(target, now.name()).map(|version| spec_for(now, version)) {
+            Some(Some(spec)) => earlier.push((&now.service, spec)),
+            Some(None) if is_good && is_deployer && is_stalled() => stalled.push(now),
+            Some(None) => plan.keep(now),
+            None => added.push(&now.service),
         }
     }
-    let staying: Vec<&Service> = live.iter().map(|now| &now.service).collect();
+    plan.displace(&added, live, target, records, is_deployer);
     for version in missing(live, target) {
-        match obstacle(version, &staying, target) {
-            None if may_create => plan.create(version),
-            None => plan.note(
-                &version.spec.name,
-                "stays removed, because creating it needs the deployer role",
-            ),
-            Some(why) => plan.note(&version.spec.name, format!("stays removed, because {why}")),
+        let name = &version.spec.name;
+        if runs_once(&version.spec) {
+            plan.note(name, JOB_STAYS_REMOVED);
+        } else if is_deployer {
+            plan.create(version);
+        } else {
+            let why = "stays removed, because creating it needs the deployer role";
+            plan.held.push(Finding::new(name, why));
         }
     }
-    plan.complete(&staying, earlier, target)
+    let mut staying: Vec<&Service> = live.iter().map(|now| &now.service).collect();
+    staying.retain(|service| plan.leaving().all(|other| other.id != service.id));
+    plan = plan.complete(&staying, earlier, target);
+    for write in &mut plan.writes {
+        write.is_return = is_deployer && awaits_job(&write.spec, target);
+    }
+    plan.release(stalled);
+    plan
 }
 
 /// For the automatic return. It runs no job, and gives no earlier program the data that a newer one may have changed.
@@ -140,6 +160,10 @@ pub fn after_failure<'a>(
     staying.retain(|service| plan.removed.iter().all(|removed| removed.id != service.id));
     for version in missing(live, target).filter(|version| failure.scope.contains(&version.spec.name)) {
         let name = &version.spec.name;
+        if runs_once(&version.spec) {
+            plan.note(name, JOB_STAYS_REMOVED);
+            continue;
+        }
         let is_newer = failure.had_other_image.contains(name) && failure.has_exclusive_data(&version.spec);
         let danger = is_newer.then(|| "another image may have run on its data".into());
         match obstacle(version, &staying, target).or(danger) {
@@ -150,15 +174,10 @@ pub fn after_failure<'a>(
         }
     }
     plan = plan.complete(&staying, earlier, target);
-    plan.writes.extend(waiting.into_iter().map(|now| Write {
-        deployed: Some(&now.service),
-        spec: now.service.spec.clone(),
-        login: &now.login.0,
-        is_return: true,
-    }));
     for write in &mut plan.writes {
-        write.is_return = write.deployed.is_some();
+        write.is_return = write.deployed.is_some() || awaits_job(&write.spec, target);
     }
+    plan.release(waiting);
     plan
 }
 
@@ -170,6 +189,74 @@ pub fn with_other_image(live: &[Live], target: &[ServiceVersion]) -> BTreeSet<St
 }
 
 impl<'a> Restoration<'a> {
+    /// All services that it removes.
+    pub fn leaving(&self) -> impl Iterator<Item = &'a Service> + '_ {
+        self.removed.iter().chain(&self.outgoing).copied()
+    }
+
+    /// Removes those of `added` that have the data, port, address or route of one of the target's services, as after a rename.
+    fn displace(
+        &mut self,
+        added: &[&'a Service],
+        live: &[Live],
+        target: &[ServiceVersion],
+        records: &[VolumeRecord],
+        is_deployer: bool,
+    ) {
+        // What both have at present is no obstacle.
+        let loser = |own: &Service, overlaps: fn(&Service, &ServiceSpec) -> bool| {
+            let mut specs = target.iter().map(|version| &version.spec);
+            specs.find(|spec| match live.iter().find(|now| now.name() == spec.name) {
+                Some(now) => overlaps(own, spec) && !overlaps(own, &now.service.spec),
+                None => overlaps(own, spec) && is_deployer && !runs_once(spec),
+            })
+        };
+        let (successors, others): (Vec<&Service>, Vec<&Service>) = added.iter().partition(|own| {
+            loser(own, removal::must_precede).is_some()
+                || target.iter().any(|old| removal::shares_route(own, &old.spec))
+        });
+        let kept = target.iter().flat_map(|version| written_data(&version.spec));
+        let kept: BTreeSet<&str> = kept.map(|(source, _)| source).collect();
+        let objection = |own: &Service| {
+            let is_left = |(source, _): &(&str, &str)| source.is_empty() || !kept.contains(source);
+            let has_other_data = has_exclusive_data(&own.spec, records)
+                && (has_generated_volume(&own.spec, records) || written_data(&own.spec).iter().any(is_left));
+            let needs_it = |it: &&&Service| !runs_once(&it.spec) && needs(&it.spec).contains(&own.spec.name);
+            match others.iter().find(needs_it) {
+                _ if has_other_data => Some("it has data of its own".into()),
+                Some(user) => Some(format!("{} needs it", user.spec.name)),
+                None => (!is_deployer).then(|| "removing it needs the deployer role".to_owned()),
+            }
+        };
+        for own in successors {
+            let (name, blocked) = (&own.spec.name, loser(own, removal::must_precede));
+            match (objection(own), blocked.or(loser(own, removal::shares_route))) {
+                (None, _) if blocked.is_some() => self.removed.push(own),
+                (None, _) => self.outgoing.push(own),
+                (Some(why), None) => self.note(name, format!("stays, because {why}")),
+                (Some(why), Some(ServiceSpec { name: old, .. })) => {
+                    let message = format!(
+                        "has taken the place of {old}, and {why}: deploy the earlier file with --prune"
+                    );
+                    self.findings.refusals.insert(Finding::new(name, message));
+                }
+            }
+        }
+        for own in &others {
+            self.note(&own.spec.name, "stays, because it has no previous version");
+        }
+    }
+
+    /// Rolls out the spec that each service has, whose update waits or has paused.
+    fn release(&mut self, stalled: Vec<&'a Live>) {
+        self.writes.extend(stalled.into_iter().map(|now| Write {
+            deployed: Some(&now.service),
+            spec: now.service.spec.clone(),
+            login: &now.login.0,
+            is_return: true,
+        }));
+    }
+
     fn keep(&mut self, now: &'a Live) {
         if !now.service.stopped && matches!(update_state(&now.service), "updating" | "rollback_started") {
             self.under_way.push(&now.service);
@@ -252,15 +339,7 @@ impl Failure<'_> {
     }
 
     fn has_exclusive_data(&self, spec: &ServiceSpec) -> bool {
-        // Only the records show the volumes that an image declares.
-        let is_generated = |record: &VolumeRecord| {
-            record
-                .name
-                .split_once('.')
-                .is_some_and(|(owner, _)| owner == spec.name)
-        };
-        ServiceOptions::of(&spec.labels).shared != Shared::All
-            && (!written_data(spec).is_empty() || self.records.iter().any(is_generated))
+        has_exclusive_data(spec, self.records)
     }
 
     /// Whether a task of the job's present image and run has been started, or is about to be.
@@ -273,6 +352,22 @@ impl Failure<'_> {
                 && task.spec.force_update == template.force_update
         })
     }
+}
+
+fn has_exclusive_data(spec: &ServiceSpec, records: &[VolumeRecord]) -> bool {
+    ServiceOptions::of(&spec.labels).shared != Shared::All
+        && (!written_data(spec).is_empty() || has_generated_volume(spec, records))
+}
+
+/// Only the records show the volumes that an image declares.
+fn has_generated_volume(spec: &ServiceSpec, records: &[VolumeRecord]) -> bool {
+    let mut names = records.iter().filter_map(|record| record.name.split_once('.'));
+    names.any(|(owner, _)| owner == spec.name)
+}
+
+fn awaits_job(spec: &ServiceSpec, target: &[ServiceVersion]) -> bool {
+    let is_job = |name: &String| find(target, name).is_none_or(|version| runs_once(&version.spec));
+    !spec.mode.is_job() && dependencies(spec).iter().any(is_job)
 }
 
 fn is_held(service: &Service) -> bool {
@@ -332,13 +427,11 @@ fn missing<'a>(live: &[Live], target: &'a [ServiceVersion]) -> impl Iterator<Ite
 
 /// Why a removed service cannot be created again.
 fn obstacle(version: &ServiceVersion, staying: &[&Service], target: &[ServiceVersion]) -> Option<String> {
-    if runs_once(&version.spec) {
-        return Some("the job would run again".into());
-    }
     let mut added = staying
         .iter()
         .filter(|other| find(target, &other.spec.name).is_none());
-    let successor = added.find(|other| removal::must_precede(other, &version.spec))?;
+    let spec = &version.spec;
+    let successor = added.find(|it| removal::must_precede(it, spec) || removal::shares_route(it, spec))?;
     Some(format!("{} has taken its place", successor.spec.name))
 }
 

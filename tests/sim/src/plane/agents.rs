@@ -302,6 +302,8 @@ fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
     let task = held.task.clone();
     let (kind, seconds) = behaviour(&task);
     let kind = match kind {
+        "first-run" if task.job_iteration.is_some_and(|run| run > 0) => "crash",
+        "first-run" => "once",
         "only-n1" if task.node_id.as_str() != "n1" => "crash",
         kind => kind,
     };

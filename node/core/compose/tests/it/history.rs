@@ -37,6 +37,14 @@ fn versions(live: &[Live]) -> Vec<ServiceVersion> {
     live.iter().map(Live::version).collect()
 }
 
+fn good(live: &[Live]) -> history::Target {
+    history::Target {
+        number: Some(1),
+        services: versions(live),
+        ..Default::default()
+    }
+}
+
 fn written(plan: &Restoration<'_>) -> Vec<String> {
     let writes = plan.writes.iter().map(|write| &write.spec);
     writes
@@ -87,7 +95,7 @@ fn a_rollback_reaches_the_last_good_revision_after_any_failures() {
         stack.deploy(&format!("bad{attempt}"), [Failed, Applying][attempt % 2]);
         let target = stack.rollback(None).unwrap();
         assert_eq!(
-            written(&restore::rollback(&stack.live, &target.services, true)),
+            written(&restore::rollback(&stack.live, &target, &[], true)),
             ["web=good"]
         );
         let settled = history::settle(&stack.revisions, &stack.live, || false);
@@ -174,8 +182,8 @@ fn a_moved_tag_returns_by_its_digest() {
         }))),
         ..web(name, 1)
     };
-    let target = versions(&[resolved("app:1", "sha256:a")]);
-    let plan = |live: Live| written(&restore::rollback(&[live], &target, true));
+    let target = good(&[resolved("app:1", "sha256:a")]);
+    let plan = |live: Live| written(&restore::rollback(&[live], &target, &[], true));
     assert_eq!(plan(resolved("app:1", "sha256:b")), ["web=app:1@sha256:a"]);
     assert_eq!(plan(resolved("app:2", "sha256:c")), ["web=app:1@sha256:a"]);
     assert_eq!(plan(resolved("app:1", "sha256:a")), [""; 0]);
@@ -300,5 +308,93 @@ fn what_a_failure_has_left_does_not_become_good_with_another_service() {
             history::fallback(&settled, &stack.live).services,
             versions(&[web("one", 1), job("one")])
         );
+    }
+}
+
+fn labelled(mut now: Live, name: &str, labels: &[(&str, &str)]) -> Live {
+    (now.service.id, now.service.spec.name) = (name.into(), name.into());
+    let labels = labels
+        .iter()
+        .map(|(key, value)| (key.to_string(), value.to_string()));
+    now.service.spec.labels.extend(labels);
+    now
+}
+
+#[test]
+fn no_earlier_service_waits_for_a_job() {
+    let stack = ("com.docker.stack.namespace", "p");
+    let web = |image| {
+        labelled(
+            web(image, 1),
+            "p_web",
+            &[stack, ("shoal.depends-on", "job:completed")],
+        )
+    };
+    let job = |image| labelled(job(image), "p_job", &[stack]);
+    let target = good(&[web("one"), job("one")]);
+    for live in [vec![web("four"), job("four")], vec![job("four")]] {
+        let plan = restore::rollback(&live, &target, &[], true);
+        assert_eq!(written(&plan), ["p_job=one", "p_web=one"]);
+        assert!(plan.writes[1].is_rollback());
+    }
+    let failure = Failure {
+        scope: &["p_web".into()].into(),
+        tasks: &[],
+        records: &[],
+        had_other_image: &Default::default(),
+    };
+    let live = [job("four")];
+    assert!(restore::after_failure(&live, &target.services, &failure).writes[0].is_rollback());
+}
+
+#[test]
+fn a_repeated_rollback_continues_an_update_that_is_held_or_paused() {
+    let mut held = updating(web("one", 1), "updating");
+    held.service.update_status.as_mut().unwrap().held = true;
+    for now in [held, updating(web("one", 1), "rollback_paused")] {
+        let (live, mut target) = ([now], good(&[web("one", 1)]));
+        let plan = restore::rollback(&live, &target, &[], true);
+        assert!(plan.writes.len() == 1 && plan.writes[0].is_rollback());
+        // Nothing shows that this spec has ever worked.
+        target.number = None;
+        assert!(restore::rollback(&live, &target, &[], true).writes.is_empty());
+    }
+}
+
+#[test]
+fn a_rollback_undoes_a_rename_unless_that_leaves_data() {
+    let target = good(&[db("one", "v")]);
+    let live = [labelled(db("two", "v"), "postgres", &[])];
+    let plan = restore::rollback(&live, &target, &[], true);
+    assert_eq!(plan.removed, [&live[0].service]);
+    assert_eq!(written(&plan), ["db=one"]);
+
+    let plan = restore::rollback(&live, &target, &[], false);
+    assert!(plan.removed.is_empty() && plan.writes.is_empty() && plan.held.len() == 1);
+
+    let records = [from_value(json!({"Name": "postgres.1"})).unwrap()];
+    let plan = restore::rollback(&live, &target, &records, true);
+    assert_eq!(
+        text(&plan.findings.refusals),
+        "postgres: has taken the place of db, and it has data of its own: deploy the earlier file with --prune"
+    );
+
+    let live = [labelled(db("two", "w"), "other", &[])];
+    assert_eq!(restore::rollback(&live, &target, &[], true).leaving().count(), 0);
+}
+
+#[test]
+fn a_renamed_service_keeps_its_route_until_the_earlier_one_is_ready() {
+    let routed = |name, path| {
+        let labels = [("shoal.http.host", "a.example.com"), ("shoal.http.path", path)];
+        labelled(web(name, 1), name, &labels)
+    };
+    let target = good(&[routed("web", "/a")]);
+    let mut live = vec![routed("site", "/a"), routed("api", "/b")];
+    for writes in [1, 0] {
+        let plan = restore::rollback(&live, &target, &[], true);
+        assert_eq!((plan.writes.len(), plan.removed.len()), (writes, 0));
+        assert_eq!(plan.outgoing, [&live[0].service]);
+        live.push(routed("web", "/a"));
     }
 }

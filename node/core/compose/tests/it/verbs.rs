@@ -184,6 +184,31 @@ fn a_pruned_service_goes_first_only_for_its_successor() {
 }
 
 #[test]
+fn a_renamed_service_serves_until_its_successor_is_ready() {
+    let route = "deploy: {labels: {shoal.http.host: a.example.com}}";
+    for (keys, creates_service, waits) in [
+        (route, false, true),
+        ("user: a", true, true),
+        ("user: a", false, false),
+        (
+            "deploy: {resources: {reservations: {memory: 100000000}}}",
+            true,
+            false,
+        ),
+    ] {
+        let cluster = deployed(&format!("old: {{image: a, {keys}}}"));
+        let new = stack(&format!("new: {{image: a, {keys}}}"));
+        let (old, steps) = (&cluster.services[0], plan(&new, &cluster, &[], true).steps);
+        assert!(!removal::must_precede(old, &steps[0].spec), "{keys}");
+        assert_eq!(
+            removal::awaits_successor(old, &steps, creates_service),
+            waits,
+            "{keys}"
+        );
+    }
+}
+
+#[test]
 fn only_a_stack_s_own_local_volumes_are_deleted() {
     let mut services = deployed(&format!("db: {{image: a, {DATA}}}")).services;
     let mounting = |name: &str, stack: &str, source: &str| {

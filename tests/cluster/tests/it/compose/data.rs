@@ -163,7 +163,6 @@ fn a_successor_waits_for_the_writer(c: &Cluster) {
         0,
         &["volume renamed_data: on host2"],
     );
-    p.expect("rollback", 1, &["nothing to roll back"]);
     // It does not wait for the task.
     p.docker("service rm renamed_postgres");
     p.expect(DEPLOY, 0, &[]);

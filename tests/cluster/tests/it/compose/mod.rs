@@ -17,6 +17,7 @@ mod project_files;
 mod protection;
 mod recovery;
 mod revisions;
+mod rollbacks;
 mod stopping;
 mod takeover;
 mod terminal;

@@ -71,7 +71,7 @@ fn app<'a>(host: &'a Host, name: &str) -> Project<'a> {
     p
 }
 
-fn outcomes(p: &Project<'_>) -> String {
+pub(super) fn outcomes(p: &Project<'_>) -> String {
     let output = run(&mut p.command("history --format {{.Outcome}}"));
     String::from_utf8_lossy(&output.stdout).trim().replace('\n', " ")
 }
@@ -90,7 +90,21 @@ fn args(p: &Project<'_>, service: &str) -> String {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn one_replica_loses_no_request_through_good_and_failed_deploys() {
     let c = Cluster::form(1, 0);
-    let host = &c.hosts[0];
+    let p = Project::new(&c.hosts[0], "site", SITE);
+    let mut pages = pages_during(&p, || change_the_site(&p));
+    assert_eq!(pages.last().unwrap(), "two");
+    pages.sort();
+    pages.dedup();
+    assert_eq!(pages, ["one", "two"]);
+    assert_eq!(
+        outcomes(&p),
+        "succeeded succeeded returned returned returned failed failed succeeded"
+    );
+}
+
+/// Deploys a project that serves "one" as site.lan, and returns what a visitor gets during `work`.
+pub(super) fn pages_during(p: &Project<'_>, work: impl FnOnce()) -> Vec<String> {
+    let host = p.host;
     // Nothing listens there, in the host's own namespace.
     run_ok(&mut host.shoal_command(&[
         "ingress",
@@ -98,7 +112,6 @@ fn one_replica_loses_no_request_through_good_and_failed_deploys() {
         "--acme-directory",
         "https://127.0.0.1:14000/dir",
     ]));
-    let p = Project::new(host, "site", SITE);
     p.expect(DEPLOY, 0, &[]);
     let visit = || {
         let options = [
@@ -123,7 +136,7 @@ fn one_replica_loses_no_request_through_good_and_failed_deploys() {
         }
     }
     let ended = AtomicBool::new(false);
-    let mut pages = std::thread::scope(|scope| {
+    std::thread::scope(|scope| {
         let visitor = scope.spawn(|| {
             let mut pages = Vec::new();
             while !ended.load(Ordering::Relaxed) {
@@ -133,18 +146,10 @@ fn one_replica_loses_no_request_through_good_and_failed_deploys() {
             pages
         });
         let end = EndOnDrop(&ended);
-        change_the_site(&p);
+        work();
         drop(end);
         visitor.join().unwrap()
-    });
-    assert_eq!(pages.last().unwrap(), "two");
-    pages.sort();
-    pages.dedup();
-    assert_eq!(pages, ["one", "two"]);
-    assert_eq!(
-        outcomes(&p),
-        "succeeded succeeded returned returned returned failed failed succeeded"
-    );
+    })
 }
 
 fn change_the_site(p: &Project<'_>) {

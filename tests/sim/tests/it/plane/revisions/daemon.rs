@@ -43,7 +43,7 @@ pub fn respond(world: &mut World, method: &str, target: &str, body: &[u8]) -> Re
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     let state = &world.state.clone();
     let find = |id: &str| -> Result<_, Refusal> {
-        let service = state.service(&ServiceId::from(id));
+        let service = state.service(&ServiceId::from(id)).or(state.service_named(id));
         service.ok_or((404, format!("service {id} not found")))
     };
     // `json!` would copy the lists.

@@ -13,7 +13,12 @@ pub const WEB: &str = "app_web";
 pub const WORKER: &str = "app_worker";
 pub const JOB: &str = "app_migrate";
 const DB: &str = "app_db";
-const QUEUE: &str = "app_queue";
+pub const QUEUE: &str = "app_queue";
+/// Other names of `web`, and of `queue` with its volume.
+pub const SITE: &str = "app_site";
+pub const BROKER: &str = "app_broker";
+/// A migration that refuses the data of any later one.
+pub const STRICT_JOB: &str = "first-run:0";
 const OPTIONAL: [&str; 2] = ["app_cache", QUEUE];
 
 /// See `plane::agents` for what these images do.
@@ -55,7 +60,7 @@ impl Version {
     }
 
     pub fn works(&self) -> bool {
-        let mut good = GOOD.iter().chain(&GOOD_JOBS);
+        let mut good = GOOD.iter().chain(&GOOD_JOBS).chain(&[STRICT_JOB]);
         good.any(|kind| self.image.starts_with(kind))
     }
 
@@ -76,7 +81,20 @@ pub fn key(service: &str) -> &str {
 }
 
 pub fn has_data(service: &str) -> bool {
-    [DB, QUEUE].contains(&service)
+    [DB, QUEUE, BROKER].contains(&service)
+}
+
+pub fn is_web(service: &str) -> bool {
+    [WEB, SITE].contains(&service)
+}
+
+pub fn other_name(service: &str) -> Option<&'static str> {
+    let mut pairs = [(WEB, SITE), (SITE, WEB), (QUEUE, BROKER), (BROKER, QUEUE)].into_iter();
+    pairs.find(|(own, _)| *own == service).map(|(_, other)| other)
+}
+
+fn volume(service: &str) -> &str {
+    if service == BROKER { QUEUE } else { service }
 }
 
 /// `web` waits for `migrate`, and that for `db`.
@@ -130,7 +148,7 @@ impl File {
         for (name, version) in &self.services {
             services[key(name)] = self.service(name, version);
             if has_data(name) {
-                volumes[key(name)] = json!({"name": name});
+                volumes[key(volume(name))] = json!({"name": volume(name)});
             }
         }
         let networks = json!({"default": {"name": "app_default"}});
@@ -150,16 +168,16 @@ impl File {
         } else {
             service["healthcheck"] = json!({"test": ["CMD", "check"]});
         }
-        if name == WEB || (name == WORKER && self.worker_waits) {
+        if is_web(name) || (name == WORKER && self.worker_waits) {
             service["depends_on"] = json!({"migrate": {"condition": "service_completed_successfully"}});
         }
-        if name == WEB {
+        if is_web(name) {
             service["deploy"]["replicas"] = self.replicas.into();
             service["deploy"]["labels"][HTTP_HOST] = "app.example.com".into();
             service["deploy"]["labels"][HTTP_PORT] = "80".into();
         }
         if has_data(name) {
-            service["volumes"] = json!([{"type": "volume", "source": key(name), "target": "/data"}]);
+            service["volumes"] = json!([{"type": "volume", "source": key(volume(name)), "target": "/data"}]);
         }
         service
     }

@@ -6,6 +6,7 @@ mod cluster;
 mod daemon;
 mod file;
 mod oracle;
+mod stories;
 mod watch;
 
 use super::random::asked;
@@ -372,6 +373,15 @@ impl User<'_> {
 
 /// The violation and its story.
 fn live(seed: u64, bug: Option<Bug>, seen: &mut Seen) -> Option<(String, String)> {
+    play(seed, bug, seen, async |user| user.live().await)
+}
+
+fn play(
+    seed: u64,
+    bug: Option<Bug>,
+    seen: &mut Seen,
+    story: impl AsyncFnOnce(&mut User<'_>) -> Result<()>,
+) -> Option<(String, String)> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
@@ -387,7 +397,7 @@ fn live(seed: u64, bug: Option<Bug>, seen: &mut Seen) -> Option<(String, String)
         };
         let error = tokio::select! {
             biased;
-            result = user.live() => result.err()?,
+            result = story(&mut user) => result.err()?,
             () = cluster.run(connections) => unreachable!(),
         };
         Some((format!("seed {seed}: {error:#}"), cluster.story.take()))

@@ -1,6 +1,6 @@
 //! Judges the outcome of a command by docs/deploy/revisions.md. It knows from an image's name whether that works.
 
-use super::file::{JOB, Version, Versions, has_data};
+use super::file::{JOB, STRICT_JOB, Version, Versions, has_data, other_name};
 use anyhow::{Context, Result, bail, ensure};
 use shoal_api_types::swarm::RevisionOutcome::*;
 use shoal_api_types::swarm::{RevisionKind, RevisionOutcome};
@@ -204,6 +204,11 @@ impl Case<'_> {
             match (target.get(name), now.get(name)) {
                 (Some(old), Some(new)) if self.has_newer_data(name, old, new) => is_held = true,
                 (Some(old), None) if has_data(name) && self.before[name].image != old.image => is_held = true,
+                (Some(_), None)
+                    if has_data(name) && other_name(name).is_some_and(|it| now.contains_key(it)) =>
+                {
+                    is_held = true
+                }
                 (Some(old), _) => check_serving(self.world, name, old)?,
                 (None, Some(_)) => ensure!(has_data(name), "a new service without data has stayed: {name}"),
                 (None, None) => {}
@@ -253,7 +258,11 @@ impl Case<'_> {
 
     fn judge_rollback(&self) -> Result<()> {
         let (own, earlier) = (self.own(), self.earlier());
-        ensure!(matches!(own.result, Some(Ok(_))), "a rollback has failed");
+        let is_refused = own.failed == [JOB] && deployed(self.world)[JOB].image.starts_with(STRICT_JOB);
+        ensure!(
+            matches!(own.result, Some(Ok(_))) || (is_refused && own.outcome == Succeeded),
+            "a rollback has failed"
+        );
         let newest = earlier.last().context("a rollback has no history")?;
         let all = good(earlier);
         let is_right = match self.command {
@@ -276,6 +285,8 @@ impl Case<'_> {
                 "the history has another version: {name}"
             );
             check_serving(self.world, name, version)?;
+            let successor = other_name(name).and_then(|other| self.world.service(other));
+            ensure!(successor.is_none(), "the successor of {name} has stayed");
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! What must hold at every instant, judged by the containers on the hosts.
 
-use super::file::{JOB, Version, Versions, WEB, has_data};
+use super::file::{JOB, Version, Versions, WEB, has_data, is_web};
 use shoal_raft_objects::{TaskId, TaskState};
 use shoal_tests_sim::plane::world::World;
 use std::collections::BTreeSet;
@@ -13,6 +13,8 @@ pub struct Watch {
     /// What commands have asked for. Each allows one run of the job, or one start on newer data.
     pub asked: Vec<(String, Version)>,
     has_served: bool,
+    /// Each good revision has `web`, under one of its names.
+    pub keeps_web: bool,
     pub violation: Option<String>,
 }
 
@@ -21,7 +23,7 @@ impl Watch {
         let mut serves = false;
         for (id, task, state) in world.hosts.values().flat_map(|host| host.agent.held()) {
             let name = &task.service.name;
-            serves |= name == WEB && state == TaskState::Running && Version::of(&task.spec).works();
+            serves |= is_web(name) && state == TaskState::Running && Version::of(&task.spec).works();
             if matches!(state, TaskState::Starting | TaskState::Running) && self.started.insert(id.clone()) {
                 let version = Version::of(&task.spec);
                 *story += &format!("           * {name} starts {version:?}\n");
@@ -29,7 +31,7 @@ impl Watch {
             }
         }
         // A return removes it if no good revision has it.
-        self.has_served &= world.state.service_named(WEB).is_some();
+        self.has_served &= self.keeps_web || world.state.service_named(WEB).is_some();
         if self.has_served && !serves {
             self.violation.get_or_insert("no task of web serves".into());
         }

@@ -1,0 +1,117 @@
+//! A rollback reaches its revision past a migration and a rename.
+
+use super::revisions::{outcomes, pages_during};
+use super::{DEPLOY, Project};
+use shoal_tests_cluster::Cluster;
+
+const MIGRATED: &str = r#"
+services:
+  migrate:
+    image: IMAGE
+    command: sh -c "[ release1 = $$( (cat /d/schema; echo release1) | sort | tail -1) ] && echo release1 > /d/schema"
+    volumes: ["data:/d"]
+  web:
+    image: IMAGE
+    command: sleep 999
+    labels: {app: release1}
+    stop_signal: SIGKILL
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy: {update_config: {monitor: 300ms}, rollback_config: {monitor: 300ms}}
+volumes: {data: }
+"#;
+
+const WIKI: &str = r#"
+services:
+  wiki:
+    image: IMAGE
+    command: sh -c "echo start >> /d/log; exec sleep 999"
+    stop_signal: SIGKILL
+    volumes: ["data:/d"]
+    ports: ["8090:80"]
+    deploy: {update_config: {monitor: 2s}, restart_policy: {delay: 200ms}}
+volumes: {data: }
+"#;
+
+const SITE: &str = r#"
+services:
+  web:
+    image: IMAGE
+    command: sh -c "echo one > /index.html; sleep 2; exec httpd -f -p 8080"
+    stop_signal: SIGKILL
+    x-shoal: {http: {host: [site.lan], port: 8080, tls: "off"}}
+    deploy: {update_config: {monitor: 1s}, restart_policy: {delay: 200ms}}
+"#;
+
+const PRUNE: &str = "deploy --timeout 3m --prune";
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_rollback_passes_a_strict_migration_and_a_renamed_writer() {
+    let c = Cluster::form(1, 0);
+    std::thread::scope(|scope| {
+        scope.spawn(|| past_a_migration(&Project::new(&c.hosts[0], "mig", MIGRATED)));
+        scope.spawn(|| past_a_rename(&Project::new(&c.hosts[0], "doc", WIKI)));
+    });
+}
+
+fn past_a_migration(p: &Project<'_>) {
+    p.expect(DEPLOY, 0, &[]);
+    for (old, new) in [("release1", "release2"), ("release2", "release3")] {
+        p.edit("compose.yaml", old, new);
+        p.expect(DEPLOY, 0, &[]);
+    }
+    let said = [
+        "is rolled back to revision 1 and serves",
+        "service run mig_migrate",
+    ];
+    p.expect("rollback --timeout 3m --to 1", 1, &said);
+    let serving = p.docker("ps --filter name=mig_web --format {{.Labels}}");
+    assert!(
+        serving.contains("release1") && !serving.contains("release3"),
+        "{serving}"
+    );
+    assert_eq!(outcomes(p), "succeeded succeeded succeeded succeeded");
+    p.expect("rollback", 1, &["rolled back already"]);
+}
+
+fn past_a_rename(p: &Project<'_>) {
+    p.expect(DEPLOY, 0, &[]);
+    p.edit("compose.yaml", "  wiki:", "  pages:");
+    p.edit("compose.yaml", "echo start >> /d/log; exec sleep 999", "exit 3");
+    p.expect(PRUNE, 1, &["confirm with `shoal stack rollback doc`"]);
+    let said = ["- service doc_pages", "+ service doc_wiki"];
+    p.expect("rollback --timeout 3m", 0, &said);
+    let container = p.docker("ps -q --filter name=doc_wiki");
+    assert_eq!(p.docker(&format!("exec {container} cat /d/log")), "start\nstart");
+
+    // The successor has data that a rollback would leave behind.
+    p.edit("compose.yaml", "\"data:/d\"", "\"data:/d\", \"more:/e\"");
+    p.edit("compose.yaml", "{data: }", "{data: , more: }");
+    let remedy = "it has data of its own: deploy the earlier file with --prune";
+    p.expect(PRUNE, 1, &["alone cannot return to revision 3", remedy]);
+    p.expect("rollback", 1, &["nothing was changed", remedy]);
+    std::fs::write(p.dir.join("compose.yaml"), WIKI.replace("IMAGE", super::IMAGE)).unwrap();
+    p.expect(PRUNE, 0, &said);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_renamed_service_with_a_route_keeps_serving() {
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "site", SITE);
+    let mut pages = pages_during(&p, || {
+        p.edit("compose.yaml", "  web:", "  front:");
+        p.edit("compose.yaml", "echo one", "exit 3; echo two");
+        p.expect(PRUNE, 1, &["has returned to revision 1"]);
+        p.edit("compose.yaml", "exit 3; ", "");
+        p.expect(PRUNE, 0, &["- service site_web"]);
+        p.expect("rollback --timeout 3m", 0, &["- service site_front"]);
+    });
+    // The route has no service between the removal and the leader's next step. A start takes 2 s, and many more visits.
+    let failed: Vec<String> = pages
+        .extract_if(.., |page| page != "one" && page != "two")
+        .collect();
+    assert!(failed.len() <= 4, "{failed:?}");
+    pages.dedup();
+    assert_eq!(pages, ["one", "two", "one"]);
+}
