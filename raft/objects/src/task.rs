@@ -90,6 +90,10 @@ pub struct TaskStatus {
     pub node_fault: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub fetched: Option<Box<Fetched>>,
+    /// The published container ports on which a stack's task has accepted TCP connections while it ran. Stored once all managers have
+    /// `FeatureLevel::V8`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub served_ports: Option<Vec<u16>>,
 }
 
 /// How a node's fetch for [`Task::next`] ended. Needs `FeatureLevel::V7`.
@@ -186,6 +190,9 @@ pub struct Task {
     /// Published ports of the service as allocated when the task was made (host mode ones bind on the node).
     #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<PortConfig>,
+    /// The container ports among them that its predecessor served. Without a health check, it is not running until it serves them too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub awaited_ports: Vec<u16>,
     /// Its addresses on cluster networks, allocated before it gets a node.
     #[serde(skip_serializing_if = "is_default")]
     pub networks: Vec<Attachment>,

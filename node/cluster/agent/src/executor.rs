@@ -247,6 +247,11 @@ pub trait Executor: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Reports the published ports that the running container serves, whenever they change, and returns once they are settled.
+    async fn watch_ports(&self, task: &Task, report: &(dyn Fn(Vec<u16>) + Sync)) {
+        let _ = (task, report);
+    }
+
     /// Returns when it has ended, at once if it has ended already. A container that does not exist is an error.
     /// One that becomes unhealthy is stopped and has ended with an error.
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError>;

@@ -2,7 +2,7 @@
 
 mod local_restart;
 
-use crate::executor::{Executor, SecretsAndConfigs, TaskError};
+use crate::executor::{Executor, Exit, SecretsAndConfigs, TaskError};
 use crate::isolation::Isolation;
 use crate::leases::{HeldLease, Leases};
 use crate::network_state::NetworkState;
@@ -248,7 +248,7 @@ impl Runner {
             }
             Act::Start => return self.start(task, files, permit).await,
             Act::Wait => {
-                let exit = self.unless_changed(act, executor.wait(&task)).await??;
+                let exit = self.await_end(&task).await?;
                 self.node_fault = exit.node_fault;
                 self.was_continuous = (self.was_continuous || exit.was_running) && !exit.stopped_by_user;
                 let outcome = match (exit.code, exit.error) {
@@ -269,6 +269,29 @@ impl Runner {
             Act::Rest => {}
         }
         Ok((Outcome::Done, None, None))
+    }
+
+    /// Meanwhile the managers learn which ports the task serves, and so which its successor has to.
+    async fn await_end(&mut self, task: &Task) -> Result<Exit, Failure> {
+        let (shared, status) = (self.shared.clone(), self.status.clone());
+        let report = |ports| {
+            let (mut status, ports) = (status.lock(), Some(ports));
+            if status.served_ports != ports {
+                status.served_ports = ports;
+                // As in `Task::mark_changed`: the time is that of its start.
+                status.timestamp.0 = status.timestamp.0.wrapping_add(1);
+                shared.reporter.report(&task.id, &status);
+            }
+        };
+        let end = async {
+            let mut end = shared.executor.wait(task);
+            tokio::select! {
+                biased;
+                exit = &mut end => exit,
+                () = shared.executor.watch_ports(task, &report) => end.await,
+            }
+        };
+        Ok(self.unless_changed(Act::Wait, end).await??)
     }
 
     /// Waiting takes as long as the task lives; only acts that cost something are counted.

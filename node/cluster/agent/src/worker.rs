@@ -265,6 +265,7 @@ impl Worker {
             let status = entry.status.lock().clone();
             if status.state > task.status.state
                 || (task.next.is_some() && status.fetched != task.status.fetched)
+                || (status.served_ports.is_some() && status.served_ports != task.status.served_ports)
             {
                 self.shared.reporter.report(&task.id, &status);
             }

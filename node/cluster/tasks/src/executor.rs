@@ -177,6 +177,10 @@ impl Executor for TaskRunner {
         start::await_ready(self, task, report_delay).await
     }
 
+    async fn watch_ports(&self, task: &Task, report: &(dyn Fn(Vec<u16>) + Sync)) {
+        crate::listening::watch_served(self, task, report).await;
+    }
+
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError> {
         end::wait(self, task).await
     }

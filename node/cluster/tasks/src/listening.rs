@@ -4,7 +4,8 @@
 use crate::{TaskRunner, health, networks};
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels;
-use shoal_node_core_host::task::routed_port::{ClosedPort, published_on_loopback};
+use shoal_node_core_host::task::routed_port::{ClosedPort, published_on_loopback, watched_ports};
+use shoal_node_core_host::task::start;
 use shoal_raft_objects::{PortConfig, Task};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -21,6 +22,9 @@ const LOOK_MAX: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest time between two reports of a closed port, each of which is a write to the Raft log.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// Between two looks at a running task that does not serve all its published ports; longer each time.
+const WATCH_FIRST: Duration = Duration::from_millis(250);
+const WATCH_MAX: Duration = Duration::from_secs(30);
 /// The daemon's DNS resolver, which listens in every container.
 const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
@@ -43,43 +47,46 @@ async fn await_published(task: &Task, pid: i64) {
     }
 }
 
-/// Returns once a proxy could connect to the task's HTTP port, or once its process is gone. A task without a route is only
-/// held back while it [listens on loopback alone](published_on_loopback).
+/// Returns once the task accepts connections on its HTTP port and on the ports that its predecessor served, or once its process is
+/// gone. A task without a route is also held back while it [listens on loopback alone](published_on_loopback).
+/// False if it has ended with such a port still closed.
 pub async fn await_reachable(
     runner: &TaskRunner,
     task: &Task,
     container: &ContainerInspect,
     report_delay: &(dyn Fn(String) + Sync),
-) {
+) -> bool {
     let routed = http_port(task, container);
     if routed.is_none() && (task.ports.is_empty() || container.network_settings.networks.contains_key("host"))
     {
-        return;
+        return true;
     }
-    let mut address = None;
-    for attachment in &task.networks {
-        let network = networks::wait(&runner.overlays, attachment.network.as_str()).await;
-        if network.is_ok_and(|network| network.ingress) {
-            address = Some(attachment.address);
-        }
-    }
+    let address = ingress_address(runner, task).await;
+    let is_checked = health::is_checked(container);
+    let inherited = task.awaited_ports.iter().copied().filter(|_| !is_checked);
+    let mut awaited: Vec<_> = inherited.rev().chain(routed).collect();
     let began = Instant::now();
     let (mut known, mut changed_at) = (BTreeSet::new(), began);
     let (mut reported, mut reported_at) = (String::new(), began);
     while let Some(listeners) = read_listeners(container.state.pid).await {
-        let Some(port) = routed.or_else(|| published_on_loopback(task, &listeners)) else {
+        let on_loopback = || published_on_loopback(task, &listeners).filter(|_| routed.is_none());
+        let Some(port) = awaited.last().copied().or_else(on_loopback) else {
             break;
         };
         if is_reachable(&listeners, address, port).await {
-            break;
+            match awaited.pop() {
+                Some(_) => continue,
+                None => break,
+            }
         }
         if listeners != known {
             (known, changed_at) = (listeners, Instant::now());
         }
         let closed = ClosedPort {
             port,
-            is_healthy: health::is_checked(container),
-            may_initialize: routed.is_none() && container.mounts.iter().any(|mount| mount.rw),
+            is_inherited: routed != Some(port) && !awaited.is_empty(),
+            is_healthy: is_checked,
+            may_initialize: routed != Some(port) && container.mounts.iter().any(|mount| mount.rw),
             listeners: &known,
             unchanged: changed_at.elapsed(),
         };
@@ -90,6 +97,58 @@ pub async fn await_reachable(
         }
         pause(began).await;
     }
+    awaited.is_empty()
+}
+
+/// Reports the published ports that a running task serves, until it serves all or the time that a successor would get is over.
+pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec<u16>) + Sync)) {
+    let published: BTreeSet<_> = watched_ports(task).map(|port| port.target_port).collect();
+    if published.is_empty() {
+        return;
+    }
+    let Ok(container) = runner.inspect(task).await else {
+        return;
+    };
+    if container.network_settings.networks.contains_key("host") {
+        return;
+    }
+    let address = ingress_address(runner, task).await;
+    let deadline = start::progress_deadline(&task.service.labels, &task.spec);
+    let limit = deadline.unwrap_or_default().max(start::DEADLINE_DEFAULT);
+    let (began, mut known) = (Instant::now(), None);
+    while let Some(mut listeners) = read_listeners(container.state.pid).await {
+        listeners.retain(|own| published.contains(&own.port()));
+        // Servers log a connection without a request, and some block its client, so there is none without a change.
+        if known.as_ref() != Some(&listeners) {
+            let mut served = Vec::new();
+            for port in BTreeSet::from_iter(listeners.iter().map(SocketAddr::port)) {
+                if is_reachable(&listeners, address, port).await {
+                    served.push(port);
+                }
+            }
+            let serves_all = served.len() == published.len();
+            report(served);
+            if serves_all {
+                return;
+            }
+            known = Some(listeners);
+        }
+        if began.elapsed() >= limit {
+            return;
+        }
+        tokio::time::sleep((began.elapsed() / 10).clamp(WATCH_FIRST, WATCH_MAX)).await;
+    }
+}
+
+async fn ingress_address(runner: &TaskRunner, task: &Task) -> Option<Ipv4Addr> {
+    let mut address = None;
+    for attachment in &task.networks {
+        let network = networks::wait(&runner.overlays, attachment.network.as_str()).await;
+        if network.is_ok_and(|network| network.ingress) {
+            address = Some(attachment.address);
+        }
+    }
+    address
 }
 
 /// `address` is the task's on the ingress network.

@@ -3,7 +3,7 @@
 use crate::prepare::files;
 use crate::runner::{TaskRunner, fatal};
 use crate::status::{ports, status_of};
-use crate::{health, listening, network_owner, node_fault, plugin_tasks, volumes};
+use crate::{end, health, listening, network_owner, node_fault, plugin_tasks, volumes};
 use shoal_api_backend::Class;
 use shoal_node_agent::{SecretsAndConfigs, Started, TaskError};
 use shoal_node_core_host::task::{run_options, shared_network, start};
@@ -92,15 +92,22 @@ pub(crate) async fn await_ready(
     let reachable = listening::await_reachable(runner, task, &container, report_delay);
     if !health::is_checked(&container) {
         listening::await_listening(task, container.state.pid).await;
-        reachable.await;
-        return Ok(());
+        if reachable.await || task.awaited_ports.is_empty() {
+            return Ok(());
+        }
+        // It would get its predecessor's visitors for as long as it counted as running.
+        let exit = end::wait(runner, task).await?;
+        return match (exit.code, exit.error) {
+            (0, _) => Ok(()),
+            (code, error) => Err(fatal(start::exit_error(code, error))),
+        };
     }
     let (system, containers) = (runner.system.as_ref(), runner.containers.as_ref());
     let ready = async {
         health::await_healthy(system, containers, task).await?;
         tokio::select! {
             biased;
-            () = reachable => Ok(()),
+            _ = reachable => Ok(()),
             () = health::await_unhealthy(system, containers, &container.id) => Err(fatal(start::UNHEALTHY)),
         }
     };

@@ -5,7 +5,7 @@
 
 use crate::decision::{Decision, Packer};
 use crate::step::earliest;
-use shoal_raft_objects::{NodeId, Now, TaskId, TaskState, TaskStatus, Time, Write};
+use shoal_raft_objects::{FeatureLevel, NodeId, Now, TaskId, TaskState, TaskStatus, Time, Write};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,9 +27,12 @@ impl Batch {
         view: &State,
         node: &NodeId,
         task: &TaskId,
-        status: TaskStatus,
+        mut status: TaskStatus,
         now: Time,
     ) -> bool {
+        status
+            .served_ports
+            .take_if(|_| !view.managers_support(FeatureLevel::V8));
         if !is_news(view, node, task, &status) {
             return false;
         }

@@ -136,10 +136,7 @@ pub fn report_after(state: TaskState, act: Act, outcome: &Outcome) -> Option<Rep
         (_, Outcome::Ended { exit_code, error }) => Some(Report {
             state: failure(state),
             message: None,
-            error: match error {
-                Some(error) => format!("task: non-zero exit ({exit_code}): {error}"),
-                None => format!("task: non-zero exit ({exit_code})"),
-            },
+            error: crate::task::start::exit_error(*exit_code, error.clone()),
         }),
         (Act::Prepare, Outcome::Done) => Some(Report::new(TaskState::Ready, "prepared")),
         (Act::Start, Outcome::Done) => Some(Report::new(TaskState::Running, STARTED)),

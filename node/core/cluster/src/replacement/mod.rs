@@ -15,12 +15,14 @@ pub(crate) mod lost;
 pub(crate) mod order;
 pub(crate) mod overlap;
 mod pair;
+mod ports;
 mod stop;
 pub(crate) mod version;
 
 pub(crate) use eviction::{Departure, Drains, awaits_successor, depart, evict, leaves_faulty_disk};
 pub(crate) use overlap::starts_first;
 pub(crate) use pair::{is_serving, is_staged, outgoing, predecessor};
+pub(crate) use ports::awaited_ports;
 pub(crate) use stop::{Cause, retire};
 
 use crate::draft::Draft;

@@ -396,6 +396,7 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node, 
     );
     task.volume_versions = standby::tasks::versions(draft.state(), &task);
     task.backup_counts = data::reverted::required(draft.state(), &task);
+    task.awaited_ports = replacement::awaited_ports(draft.state(), &task);
     task.existing_volumes = volumes::records::claim(draft, &task);
     memory.fleet.occupy(&task);
     draft.update_task(task);

@@ -4,8 +4,8 @@
 //! was only slow becomes ready when it listens.
 
 use super::start;
-use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT, PROGRESS_DEADLINE};
-use shoal_raft_objects::Task;
+use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT, PROGRESS_DEADLINE, ServiceOptions};
+use shoal_raft_objects::{PortConfig, Task};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,6 +18,15 @@ const STARTED_TIMEOUT: Duration = Duration::from_secs(20);
 /// A port for metrics or debugging may open long before the application's.
 const OTHER_PORT_TIMEOUT: Duration = Duration::from_secs(120);
 const NAMED_MAX: usize = 4;
+
+/// The published ports for which a node reports whether the task serves them. Services of other clients behave as in Docker.
+pub fn watched_ports(task: &Task) -> impl Iterator<Item = &PortConfig> {
+    let is_watched = !task.ports.is_empty()
+        && task.job_iteration.is_none()
+        && ServiceOptions::of(&task.service.labels).compose;
+    let is_tcp = |port: &PortConfig| matches!(port.protocol.as_str(), "" | "tcp");
+    task.ports.iter().filter(move |port| is_watched && is_tcp(port))
+}
 
 /// A published port on which the task listens, if it listens only on loopback. Such a task serves no client. Other closed ports
 /// are allowed, as in Docker.
@@ -35,6 +44,8 @@ pub fn published_on_loopback(task: &Task, listeners: &BTreeSet<SocketAddr>) -> O
 
 pub struct ClosedPort<'a> {
     pub port: u16,
+    /// It is awaited only because the task's predecessor served it.
+    pub is_inherited: bool,
     /// It has passed a health check.
     pub is_healthy: bool,
     /// It may be a database that initializes its files. Images such as MongoDB's listen on loopback meanwhile.
@@ -54,7 +65,16 @@ impl ClosedPort<'_> {
             1..=NAMED_MAX => format!("the container listens on {named}"),
             count => format!("the container listens on {named} and {} more", count - NAMED_MAX),
         };
-        if limit.is_zero() || self.unchanged < limit {
+        let is_waiting = limit.is_zero() || self.unchanged < limit;
+        // A deadline or a timeout may end the update before the verdict, so both texts have the remedy.
+        if self.is_inherited {
+            return format!(
+                "{} {port}: {found}; the previous task served this published port, so make it listen on 0.0.0.0:{port}, \
+                 or stop publishing the port, or add a health check (for a slow start, set {PROGRESS_DEADLINE})",
+                if is_waiting { WAITING } else { UNREACHABLE }
+            );
+        }
+        if is_waiting {
             return format!("{WAITING} {port}: {found}");
         }
         let alternative = match task.service.labels.contains_key(HTTP_HOST) {
@@ -119,6 +139,7 @@ mod tests {
                 let unchanged = Duration::from_secs(seconds);
                 let text = ClosedPort {
                     port: 80,
+                    is_inherited: false,
                     is_healthy,
                     may_initialize: false,
                     listeners,

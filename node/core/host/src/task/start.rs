@@ -34,6 +34,12 @@ pub fn progress_deadline(labels: &BTreeMap<String, String>, spec: &TaskSpec) -> 
     })
 }
 
+/// Docker's text for a task whose program has failed.
+pub fn exit_error(code: impl Into<i64>, error: Option<String>) -> String {
+    let detail = error.map_or_else(String::new, |error| format!(": {error}"));
+    format!("task: non-zero exit ({}){detail}", code.into())
+}
+
 /// Judges a started container that has run for `age` and was not healthy so far. `None` means to keep waiting.
 pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), String>> {
     let Some(health) = state.health.as_ref() else {
@@ -50,7 +56,7 @@ pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), Str
         (_, false, 0) if is_compose && may_complete => Some(Ok(())),
         // The engine shows every container that has exited as unhealthy.
         ("unhealthy", false, 0) => Some(Err(UNHEALTHY.into())),
-        (_, false, code) => Some(Err(format!("task: non-zero exit ({code})"))),
+        (_, false, code) => Some(Err(exit_error(code, None))),
         ("unhealthy", ..) if !is_compose => Some(Err(UNHEALTHY.into())),
         ("unhealthy", ..) if !is_job => {
             let limit = progress_deadline(&task.service.labels, &task.spec).unwrap_or(DEADLINE_DEFAULT);

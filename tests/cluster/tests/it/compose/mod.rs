@@ -15,6 +15,7 @@ mod networking;
 mod node_volumes;
 mod project_files;
 mod protection;
+mod published;
 mod recovery;
 mod revisions;
 mod rollbacks;

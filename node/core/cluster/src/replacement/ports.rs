@@ -1,0 +1,158 @@
+//! The published ports that a successor has to serve before it counts as running. Many files publish ports on which nothing
+//! listens, so only those count that its predecessor served.
+
+use super::is_serving;
+use crate::orchestrator::replica_tasks;
+use crate::task::by_age;
+use crate::{images, volumes};
+use shoal_node_core_host::task::routed_port::watched_ports;
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{PortConfig, Service, Task};
+use shoal_raft_store::State;
+use std::collections::BTreeSet;
+
+pub(crate) fn awaited_ports(state: &State, new: &Task) -> Vec<u16> {
+    let service = state.service(&new.service_id);
+    let Some(service) = service.filter(|_| watched_ports(new).next().is_some()) else {
+        return Vec::new();
+    };
+    let others = replica_tasks(state, new).filter(|old| old.id != new.id);
+    let others: Vec<_> = others.map(|old| &**old).collect();
+    let ports = inherited(new, &others, || is_return(state, service, new));
+    // The listener may belong to a service that joins the task's network, and so starts only once the task runs.
+    let joins =
+        |other: &Service| volumes::network_owner(&other.spec.task_template) == Some(&service.spec.name);
+    match !ports.is_empty() && state.services().iter().any(|other| joins(other)) {
+        true => Vec::new(),
+        false => ports,
+    }
+}
+
+/// `others` are the replica's tasks. Attempts that never ran have no report, so their retries are held to the same ports.
+fn inherited(new: &Task, others: &[&Task], is_return: impl FnOnce() -> bool) -> Vec<u16> {
+    let reported = || {
+        others
+            .iter()
+            .copied()
+            .filter(|old| old.status.served_ports.is_some())
+    };
+    let serving = others.iter().copied().find(|old| is_serving(old));
+    let Some(old) = serving.or_else(|| reported().max_by(|a, b| by_age(a, b))) else {
+        return Vec::new();
+    };
+    if is_same_version(old, new) && old.spec.force_update == new.spec.force_update {
+        return Vec::new();
+    }
+    let serves = |task: &Task, port: &PortConfig| {
+        let mut served = task.status.served_ports.iter().flatten();
+        served.any(|own| *own == port.target_port)
+    };
+    // An update may change either side of `8080:80`.
+    let continues = |was: &PortConfig, port: &PortConfig| {
+        was.target_port == port.target_port
+            || (was.published_port == port.published_port && was.published_port != 0)
+    };
+    let was_served =
+        |port: &&PortConfig| watched_ports(old).any(|was| serves(old, was) && continues(was, port));
+    let mut ports: Vec<_> = watched_ports(new).filter(was_served).collect();
+    // An earlier version cannot be asked for a port that only a later one has opened.
+    let own = reported().filter(|own| is_same_version(own, new));
+    match own.max_by(|a, b| by_age(a, b)) {
+        Some(own) => ports.retain(|port| serves(own, port)),
+        None if !ports.is_empty() && is_return() => ports.clear(),
+        None => {}
+    }
+    Vec::from_iter(BTreeSet::from_iter(ports.iter().map(|port| port.target_port)))
+}
+
+fn is_same_version(old: &Task, new: &Task) -> bool {
+    old.spec.container_spec == new.spec.container_spec
+        && old.ports == new.ports
+        && !images::differs(new.image.as_deref(), old.image.as_deref())
+}
+
+/// Whether `new` belongs to a rollback, or has the version of a good revision.
+fn is_return(state: &State, service: &Service, new: &Task) -> bool {
+    let update = service.update_status.as_ref().map(|status| status.state);
+    let mut versions = state
+        .revisions()
+        .iter()
+        .flat_map(|revision| revision.restorable());
+    update == Some(UpdateState::RollbackStarted)
+        || versions.any(|good| {
+            good.spec.name == service.spec.name
+                && good.spec.task_template.container_spec == new.spec.container_spec
+                && good.spec.endpoint_spec == service.spec.endpoint_spec
+                && !images::differs(new.image.as_deref(), good.image.as_deref())
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_api_types::labels::COMPOSE;
+    use shoal_raft_objects::TaskState::{self, Failed, Pending, Running, Shutdown};
+    use std::sync::Arc;
+
+    const NONE: [u16; 0] = [];
+
+    /// It publishes 80, 443 and 9229 as 1080, 1443 and 10229.
+    fn task(age: u64, image: &str, state: TaskState, served: Option<&[u16]>) -> Task {
+        let mut task = Task::default();
+        task.meta.version = age;
+        task.service.labels.insert(COMPOSE.into(), "true".into());
+        let container = Arc::make_mut(&mut task.spec)
+            .container_spec
+            .get_or_insert_default();
+        container.image = image.into();
+        task.ports.extend([80, 443, 9229].map(|port| PortConfig {
+            target_port: port,
+            published_port: port + 1000,
+            ..PortConfig::default()
+        }));
+        task.desired = state.clamp(Running, Shutdown);
+        task.status.state = state;
+        task.status.served_ports = served.map(Vec::from);
+        task
+    }
+
+    #[test]
+    fn a_successor_awaits_the_published_ports_that_were_served() {
+        let old = task(1, "v1", Running, Some(&[80, 443]));
+        let awaited = |change: fn(&mut Task)| {
+            let mut new = task(9, "v2", Pending, None);
+            change(&mut new);
+            inherited(&new, &[&old], || false)
+        };
+        assert_eq!(awaited(|_| {}), [80, 443]);
+        assert_eq!(awaited(|new| new.ports[0].target_port = 3000), [443, 3000]);
+        assert_eq!(awaited(|new| new.ports[0].published_port = 1), [80, 443]);
+        assert_eq!(awaited(|new| new.ports[1].protocol = "udp".into()), [80]);
+        assert_eq!(awaited(|new| new.ports.truncate(1)), [80]);
+        assert_eq!(awaited(|new| new.service.labels.clear()), NONE);
+    }
+
+    #[test]
+    fn a_retry_awaits_them_and_a_replacement_after_a_crash_does_not() {
+        let (old, failed) = (task(1, "v1", Shutdown, Some(&[80])), task(2, "v2", Failed, None));
+        let mut new = task(9, "v2", Pending, None);
+        assert_eq!(inherited(&new, &[&old, &failed], || false), [80]);
+        let on_older_node = task(2, "v3", Running, None);
+        assert_eq!(inherited(&new, &[&old, &on_older_node], || false), NONE);
+        let crashed = task(2, "v2", Failed, Some(&[80]));
+        assert_eq!(inherited(&new, &[&old, &crashed], || false), NONE);
+        Arc::make_mut(&mut new.spec).force_update = 1;
+        assert_eq!(inherited(&new, &[&old, &crashed], || false), [80]);
+    }
+
+    #[test]
+    fn a_rollback_awaits_only_what_its_own_version_served() {
+        let (first, second) = (
+            task(1, "v1", Shutdown, Some(&[80])),
+            task(2, "v2", Running, Some(&[80, 443])),
+        );
+        let new = task(9, "v1", Pending, None);
+        assert_eq!(inherited(&new, &[&first, &second], || true), [80]);
+        assert_eq!(inherited(&new, &[&second], || true), NONE);
+    }
+}

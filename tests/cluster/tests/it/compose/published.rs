@@ -1,0 +1,100 @@
+//! Updates of a service that has published ports, but neither a route nor a health check.
+
+use super::{DEPLOY, Project};
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{eventually, run};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Nothing ever listens on 9229.
+const SITE: &str = r#"
+services:
+  web:
+    image: IMAGE
+    command: sh -c "echo one > /index.html; exec httpd -f -p 3000"
+    restart: always
+    stop_signal: SIGKILL
+    ports: ["8102:3000", "9229:9229"]
+    deploy:
+      update_config: {order: start-first, monitor: 300ms}
+      rollback_config: {monitor: 300ms}
+      labels: {shoal.update.progress-deadline: 60s}
+"#;
+
+fn visit(p: &Project<'_>) -> String {
+    let options = ["-sSf", "-m5", "--noproxy", "*", "http://127.0.0.1:8102/"];
+    let output = run(p.host.command("curl").args(options));
+    let text = [output.stdout, output.stderr].concat();
+    String::from_utf8_lossy(&text).trim().to_owned()
+}
+
+/// The pages and errors that a visitor gets during `work`.
+fn seen_during(p: &Project<'_>, work: impl FnOnce() + Send) -> Vec<String> {
+    std::thread::scope(|scope| {
+        let (work, mut pages) = (scope.spawn(work), BTreeSet::new());
+        while !work.is_finished() {
+            pages.insert(visit(p));
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        work.join().unwrap();
+        pages.insert(visit(p));
+        Vec::from_iter(pages)
+    })
+}
+
+fn await_page(p: &Project<'_>, page: &str) {
+    eventually(page, Duration::from_secs(30), || (visit(p) == page).then_some(()));
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_version_that_never_listens_fails_beside_the_working_one() {
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "site", SITE);
+    p.expect(DEPLOY, 0, &[]);
+    await_page(&p, "one");
+    p.edit("compose.yaml", "exec httpd", "sleep 999; exec httpd");
+    p.edit("compose.yaml", "60s", "9s");
+    let failure = [
+        "TCP port 3000: nothing listens",
+        "stop publishing the port",
+        "has returned to revision 1",
+    ];
+    assert_eq!(seen_during(&p, || p.expect(DEPLOY, 1, &failure)), ["one"]);
+    p.edit("compose.yaml", ": 9s", ": 60s");
+    p.edit("compose.yaml", r#""8102:3000", "9229:9229""#, "");
+    p.expect(DEPLOY, 0, &[]);
+}
+
+#[test]
+#[ignore = "waits for several slow starts"]
+fn slow_versions_and_their_rollbacks_lose_no_visitor() {
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "site", SITE);
+    let edit = |old, new| p.edit("compose.yaml", old, new);
+    // It listens only after it has begun to count as running.
+    edit("exec httpd", "sleep 8; exec httpd");
+    p.expect(DEPLOY, 0, &[]);
+    await_page(&p, "one");
+    // Its node looks at it about once a second by now.
+    std::thread::sleep(Duration::from_secs(3));
+
+    edit("exec httpd", "exit 3; exec httpd");
+    let failure = ["non-zero exit (3)", "has returned to revision 1"];
+    assert_eq!(seen_during(&p, || p.expect(DEPLOY, 1, &failure)), ["one"]);
+
+    // The rollback must not wait for the port that only this version opens.
+    edit("exit 3", "httpd -p 9229");
+    edit("echo one", "echo two");
+    assert_eq!(seen_during(&p, || p.expect(DEPLOY, 0, &[])), ["one", "two"]);
+    let rollback = || p.expect("rollback --timeout 3m", 0, &[]);
+    assert_eq!(seen_during(&p, rollback), ["one", "two"]);
+    await_page(&p, "one");
+
+    edit("sleep 8", "sleep 999");
+    edit(
+        "    ports:",
+        "    healthcheck: {test: 'true', interval: 200ms}\n    ports:",
+    );
+    p.expect(DEPLOY, 0, &[]);
+}
