@@ -1,7 +1,7 @@
 //! The order of an update where the file sets none: a service that takes requests starts its successor first.
 //! A rollback follows the order of the update.
 
-use crate::{Service, Stack};
+use crate::{Finding, Service, Stack};
 use shoal_api_types::labels::HTTP_HOST;
 use shoal_api_types::swarm::{ServiceSpec, UpdateConfig};
 use shoal_node_core_cluster::data::groups::network_owner;
@@ -36,6 +36,17 @@ pub(crate) fn apply(stack: &Stack, service: &Service, old: Option<&ServiceSpec>,
         set(&mut spec.rollback_config);
     }
     defaults::complete(spec);
+}
+
+/// For a deployed service that stops first, although a new one would not.
+pub(crate) fn note(stack: &Stack, service: &Service, spec: &ServiceSpec) -> Option<Finding> {
+    let starts_first = spec
+        .update_config
+        .as_ref()
+        .is_some_and(|it| it.order == START_FIRST);
+    let message = "is down during its updates: set deploy.update_config.order to start-first, or to stop-first if it must not run twice";
+    (!stack.target.lacks_records && !service.has_update_order && !starts_first && gains(stack, spec))
+        .then(|| Finding::new(&spec.name, message))
 }
 
 fn gains(stack: &Stack, spec: &ServiceSpec) -> bool {

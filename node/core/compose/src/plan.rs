@@ -44,10 +44,11 @@ pub enum Action {
 
 /// `tasks` are those of the stack's present specs. A secret or config that `cluster` lacks counts as a new version.
 pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], prune: bool) -> Plan<'a> {
+    let others = selection::others(stack, cluster);
     let mut specs: Vec<_> = stack
         .services
         .iter()
-        .map(|service| with_ids(service, cluster))
+        .map(|service| with_ids(service, cluster, &others))
         .collect();
     let mut findings = placement::apply(stack, cluster, tasks, &mut specs);
     let mut services: Vec<_> = stack.services.iter().zip(specs).collect();
@@ -58,6 +59,7 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
             protection::with_declared(&old.spec, old.previous_spec.as_ref(), was_rolled_back)
         });
         order::apply(stack, service, old.as_ref(), spec);
+        findings.notes.extend(order::note(stack, service, spec));
         match protection::deploy(old.as_ref(), spec) {
             Ok(kept) => findings
                 .notes
@@ -174,7 +176,8 @@ fn step<'a>(
     }
 }
 
-fn with_ids(service: &Service, cluster: &Cluster) -> ServiceSpec {
+/// `others` are the services that the deploy leaves alone.
+fn with_ids(service: &Service, cluster: &Cluster, others: &[&api::Service]) -> ServiceSpec {
     let mut spec = service.spec.clone();
     let container = spec.task_template.container_spec.get_or_insert_default();
     if let Some(image) = &service.exact_image {
@@ -189,8 +192,9 @@ fn with_ids(service: &Service, cluster: &Cluster) -> ServiceSpec {
         .iter_mut()
         .map(|config| (ContentKind::Config, &mut config.config_id));
     for (kind, id) in secrets.chain(configs) {
-        if let Some(found) = cluster.content(kind, id) {
-            id.clone_from(&found.id);
+        let kept = selection::kept_version(kind, id, cluster.service(&service.spec.name), others);
+        if let Some(found) = kept.or_else(|| Some(&cluster.content(kind, id)?.id)) {
+            id.clone_from(found);
         }
     }
     spec

@@ -82,18 +82,33 @@ pub fn narrow(stack: &mut Stack, cluster: &Cluster) -> Findings {
 }
 
 fn uses(spec: &ServiceSpec, content: &Content) -> bool {
-    let (name, mut container) = (content.name(), spec.task_template.container_spec.iter());
     let certificate = spec
         .labels
         .get(HTTP_TLS)
         .and_then(|tls| tls.strip_prefix("secret:"));
-    match content.kind {
-        ContentKind::Secret => {
-            certificate == Some(name)
-                || container.any(|own| own.secrets.iter().any(|it| it.secret_name == name))
-        }
-        ContentKind::Config => container.any(|own| own.configs.iter().any(|it| it.config_name == name)),
+    (content.kind == ContentKind::Secret && certificate == Some(content.name()))
+        || version_in(spec, content.kind, content.name()).is_some()
+}
+
+/// The id by which `spec` refers to a secret or config.
+fn version_in<'a>(spec: &'a ServiceSpec, kind: ContentKind, name: &str) -> Option<&'a String> {
+    let own = spec.task_template.container_spec.as_ref()?;
+    match kind {
+        ContentKind::Secret => Some(&own.secrets.iter().find(|it| it.secret_name == name)?.secret_id),
+        ContentKind::Config => Some(&own.configs.iter().find(|it| it.config_name == name)?.config_id),
     }
+}
+
+/// The deployed version of a secret or config that `others` use too. After a return or a rollback, it is not the newest.
+pub(crate) fn kept_version<'a>(
+    kind: ContentKind,
+    name: &str,
+    deployed: Option<&'a api::Service>,
+    others: &[&'a api::Service],
+) -> Option<&'a String> {
+    let version = |service: &'a api::Service| version_in(&service.spec, kind, name);
+    let shared = others.iter().copied().find_map(version)?;
+    deployed.and_then(version).or(Some(shared))
 }
 
 /// The deployed services that a deploy of named ones leaves alone.

@@ -135,6 +135,20 @@ fn a_rollback_follows_the_order_of_the_update() {
 }
 
 #[test]
+fn a_deployed_server_that_stops_first_gets_a_note() {
+    let explicit = format!("{PORT}, deploy: {{update_config: {{order: stop-first}}}}");
+    let cluster = deployed(&format!("a: {{image: a, {explicit}}}"));
+    for (keys, has_note) in [(PORT, true), (&explicit, false)] {
+        let stack = stack(&format!("a: {{image: a, {keys}}}"));
+        let notes = plan(&stack, &cluster, &[], false).findings.notes;
+        assert_eq!(
+            crate::text(&notes).contains("is down during its updates"),
+            has_note
+        );
+    }
+}
+
+#[test]
 fn only_the_loss_of_a_deployed_value_is_refused() {
     let warning = r#"warning: The "PW" variable is not set. Defaulting to a blank string."#;
     let variables = Vec::from_iter(unset::variables(&[warning.into(), "other".into()]));

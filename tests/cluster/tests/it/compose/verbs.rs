@@ -77,6 +77,24 @@ fn named_services_are_deployed_alone_and_keep_their_values() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_named_service_keeps_the_shared_secret_to_which_it_was_rolled_back() {
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "shop", SHOP);
+    let version =
+        "service inspect -f {{(index\t.Spec.TaskTemplate.ContainerSpec.Secrets\t0).SecretID}} shop_web";
+    p.expect(DEPLOY, 0, &[]);
+    let first = p.docker(version);
+    p.edit("conf", "1", "2");
+    p.expect(DEPLOY, 0, &[]);
+    assert_ne!(p.docker(version), first);
+    p.expect("rollback --timeout 3m", 0, &[]);
+    p.edit("compose.yaml", "RELEASE: one", "RELEASE: two");
+    p.expect(&format!("{DEPLOY} shop web"), 0, &["keeps its deployed content"]);
+    assert_eq!(p.docker(version), first);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_one_off_command_has_the_settings_of_its_service() {
     let c = Cluster::form(1, 1);
     let p = Project::new(&c.hosts[0], "shop", SHOP);
@@ -222,6 +240,7 @@ services:
     image: shoal-test/postgres:latest
     healthcheck: {test: pg_isready -h 127.0.0.1, interval: 500ms, retries: 200}
     volumes: ["old:/var/lib/postgresql/data"]
+    configs: [{source: schema, target: /docker-entrypoint-initdb.d/schema.sql}]
   migrate:
     <<: *quick
     command: psql -h db -c "CREATE TABLE IF NOT EXISTS orders AS SELECT generate_series(1, 1000)"
@@ -232,6 +251,7 @@ services:
     stop_signal: SIGKILL
     depends_on: {migrate: {condition: service_completed_successfully}}
 volumes: {old: , new: }
+configs: {schema: {content: "CREATE TABLE settings (name text);"}}
 "#;
 
 /// The manual's commands for a major upgrade.
@@ -255,7 +275,7 @@ fn postgres_is_upgraded_to_a_new_major_version() {
     let dump = p.dir.join("dump.sql");
     fs::write(
         &dump,
-        run_ok(&mut p.command("run shop db pg_dump -h db postgres")) + "\n",
+        run_ok(&mut p.command("run shop db pg_dump -h db --clean --if-exists postgres")) + "\n",
     )
     .unwrap();
     p.edit("compose.yaml", "postgres:latest", "postgres-18:latest");
