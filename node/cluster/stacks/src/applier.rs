@@ -46,6 +46,8 @@ pub struct Checkpoint {
     pub differences: Differences,
     /// The services that did not have the image of the last good revision before the first write.
     pub(crate) had_other_image: BTreeSet<String>,
+    /// The services that were failing in their last good version before the first write.
+    pub(crate) were_failing: BTreeSet<String>,
     pub(crate) renews_certificate: bool,
     /// Once all is written: the services to wait for.
     pub(crate) awaited: Option<Vec<Awaited>>,
@@ -69,6 +71,8 @@ pub(crate) struct Failure {
     pub services: Vec<String>,
     /// Another command has changed the stack meanwhile.
     pub is_overruled: bool,
+    /// All that was written is ready.
+    pub spares_written: bool,
 }
 
 pub struct Ending {

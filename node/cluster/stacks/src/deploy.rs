@@ -8,7 +8,7 @@ use crate::{api, restore};
 use anyhow::{Result, bail};
 use shoal_api_types::access::Role;
 use shoal_api_types::swarm::RevisionOutcome;
-use shoal_node_core_compose::history::Target;
+use shoal_node_core_compose::history::{self, Target};
 use shoal_node_core_compose::{Findings, restore as decide};
 use std::collections::BTreeSet;
 
@@ -35,6 +35,14 @@ impl Applier<'_> {
             },
         };
         checkpoint.failure = Some(failure.clone());
+        if is_unrelated(&failure, &checkpoint) {
+            let (names, error) = (failure.services.join(", "), &failure.error);
+            let state = format!(
+                "The changes are deployed and stay, because {names} had failed before, and a return would not help: \
+                 `shoal status` shows what to do"
+            );
+            return checkpoint.end(RevisionOutcome::Succeeded, Err(format!("{error}\n{state}")));
+        }
         let (outcome, state) = match self.reason_to_stay(deploy, fallback, &checkpoint, &failure).await {
             Some(state) => (RevisionOutcome::Failed, state),
             None => {
@@ -65,6 +73,7 @@ impl Applier<'_> {
                 checkpoint
                     .had_other_image
                     .extend(decide::with_other_image(&live, &fallback.services));
+                checkpoint.were_failing = history::failing_in_good_version(&live, fallback);
             }
             let awaited = self
                 .retry(async || self.write_services(deploy, checkpoint).await)
@@ -75,15 +84,20 @@ impl Applier<'_> {
         if self.detach {
             return Ok(());
         }
+        let may_return = !deploy.keep_failed && !fallback.services.is_empty();
         let returns =
-            |name: &str| !deploy.keep_failed && !fallback.services.is_empty() && !keeps_failure(deploy, name);
+            |name: &str| may_return && !keeps_failure(deploy, name) && !is_bystander(checkpoint, name);
         let options = Options {
             hides_unchanged: true,
             is_fatal: Some(&returns),
         };
         let awaited = checkpoint.awaited.as_deref().unwrap_or_default();
-        self.watch(restore::watched(awaited), options).await?;
-        Ok(self.remove_rest(&checkpoint.pruned).await?)
+        let watched = self.watch(restore::watched(awaited), options).await;
+        let failure = watched.as_ref().err();
+        if failure.is_none_or(|failure| is_unrelated(failure, checkpoint)) {
+            self.remove_rest(&checkpoint.pruned).await?;
+        }
+        watched
     }
 
     fn summary(&self, deploy: &Deploy, checkpoint: &Checkpoint) -> String {
@@ -230,6 +244,20 @@ impl Applier<'_> {
         (!obstacles.is_empty())
             .then(|| format!("`shoal stack rollback {stack}` alone cannot return to {good}:{obstacles}"))
     }
+}
+
+/// Whether the service was failing before the deploy, which leaves it alone.
+fn is_bystander(checkpoint: &Checkpoint, name: &str) -> bool {
+    checkpoint.were_failing.contains(name) && !checkpoint.planned.contains_key(name)
+}
+
+/// Whether all changes work, and only bystanders have failed.
+fn is_unrelated(failure: &Failure, checkpoint: &Checkpoint) -> bool {
+    failure.spares_written
+        && !failure.is_overruled
+        && !failure.services.is_empty()
+        && !checkpoint.changed().is_empty()
+        && failure.services.iter().all(|name| is_bystander(checkpoint, name))
 }
 
 fn keeps_failure(deploy: &Deploy, name: &str) -> bool {

@@ -82,6 +82,7 @@ impl Applier<'_> {
             error: format!("stack {} failed:", self.stack),
             services: Vec::new(),
             is_overruled: failed.iter().any(Watched::is_overruled),
+            spares_written: !failed.iter().any(Watched::is_written),
         };
         for one in failed {
             if failure.error.len() > ERROR_BYTES_MAX {

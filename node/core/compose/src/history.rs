@@ -7,6 +7,7 @@ use crate::version::{Live, find, has_same_containers, is_same};
 use crate::{Finding, differences, revision};
 use shoal_api_types::swarm::{Differences, RevisionKind, RevisionOutcome, Service};
 use shoal_raft_objects::{Revision, ServiceVersion, codec};
+use std::collections::BTreeSet;
 
 /// Each good one keeps its images, files and secrets from being deleted.
 const GOOD_MAX: usize = 5;
@@ -41,12 +42,11 @@ pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> boo
         return revisions;
     }
     let known = revisions.last().map_or(&[][..], |newest| &newest.services);
-    let changed = changed_since(known, live);
     // What has failed may work by now, as when a node has returned.
     let has_failed = revisions
         .last()
         .is_some_and(|it| it.outcome == RevisionOutcome::Failed);
-    if changed.is_empty() && !(has_failed && is_steady()) {
+    if changed_since(known, live).is_empty() && !(has_failed && is_steady()) {
         return revisions;
     }
     // The rest of a failed revision does not become good because another service was changed.
@@ -57,27 +57,70 @@ pub fn settle(revisions: &[Revision], live: &[Live], is_steady: impl Fn() -> boo
         .filter(is_suspect)
         .map(|now| now.name().into())
         .collect();
-    let mut made = Differences::default();
-    for name in changed.iter().filter(|_| !known.is_empty()) {
-        let now = live.iter().find(|now| now.name() == name);
-        let old = find(known, name).map(|old| &old.spec);
-        differences::add(&mut made, old, now.map(|now| &now.service.spec));
+    if !after_failure && let Some(services) = before_failed_drift(known, live, &failed) {
+        let changed = services.iter().filter(|new| !is_known(known, new));
+        let changed = changed.map(|new| new.spec.name.clone()).collect();
+        let found = found(&revisions, changed, &services);
+        revisions.push(Revision { services, ..found });
     }
+    let known = revisions.last().map_or(&[][..], |newest| &newest.services);
+    let all: Vec<_> = live.iter().map(Live::version).collect();
+    let found = found(&revisions, changed_since(known, live), &all);
     let (outcome, services) = match failed.is_empty() {
         true => (RevisionOutcome::Succeeded, proven(&revisions, live)),
-        false => (RevisionOutcome::Failed, snapshot(live)),
+        false => (RevisionOutcome::Failed, bounded(all)),
     };
     revisions.push(Revision {
-        number: next_number(&revisions),
-        kind: RevisionKind::Found,
         outcome,
-        changed,
         failed,
-        differences: made,
         services,
-        ..Revision::default()
+        ..found
     });
     revisions
+}
+
+/// The next revision, in which other clients have given the services `changed` the versions `now`.
+fn found(revisions: &[Revision], changed: Vec<String>, now: &[ServiceVersion]) -> Revision {
+    let known = revisions.last().map_or(&[][..], |newest| &newest.services);
+    let mut made = Differences::default();
+    for name in changed.iter().filter(|_| !known.is_empty()) {
+        let [old, new] = [known, now].map(|versions| find(versions, name).map(|it| &it.spec));
+        differences::add(&mut made, old, new);
+    }
+    Revision {
+        number: next_number(revisions),
+        kind: RevisionKind::Found,
+        outcome: RevisionOutcome::Succeeded,
+        changed,
+        differences: made,
+        ..Revision::default()
+    }
+}
+
+/// The versions that served before another client's failed change, if that client had deployed them too, so that no revision has them.
+/// The daemon keeps a service's last working spec as its previous one.
+fn before_failed_drift(
+    known: &[ServiceVersion],
+    live: &[Live],
+    failed: &[String],
+) -> Option<Vec<ServiceVersion>> {
+    if known.is_empty() || failed.is_empty() {
+        return None;
+    }
+    let before = inferred(live).services;
+    let version = |(now, before): (&Live, ServiceVersion)| match has_drifted(known, now) {
+        _ if failed.iter().any(|name| name == now.name()) => now.previous(),
+        true => Some(before),
+        false => Some(now.version()),
+    };
+    let services: Vec<_> = live.iter().zip(before).filter_map(version).collect();
+    let mut of_failed = services.iter().filter(|it| failed.contains(&it.spec.name));
+    // Both revisions go into one entry of the log.
+    (of_failed.any(|it| !is_known(known, it)) && fits(&(&services, snapshot(live)))).then_some(services)
+}
+
+fn is_known(known: &[ServiceVersion], version: &ServiceVersion) -> bool {
+    find(known, &version.spec.name).is_some_and(|old| has_same_containers(old, version))
 }
 
 /// Scaling, restarts and moves make no revision.
@@ -146,7 +189,15 @@ pub fn fallback(revisions: &[Revision], live: &[Live]) -> Target {
     }
 }
 
-/// The same for a cluster that stores no revisions.
+/// The failing services that a return to `fallback` would not repair, because they have its version.
+pub fn failing_in_good_version(live: &[Live], fallback: &Target) -> BTreeSet<String> {
+    let is_good =
+        |now: &Live| find(&fallback.services, now.name()).is_some_and(|old| is_same(old, &now.version()));
+    let failing = live.iter().filter(|now| now.is_failing && is_good(now));
+    failing.map(|now| now.name().into()).collect()
+}
+
+/// The fallback of a cluster that stores no revisions.
 pub fn unstored_fallback(live: &[Live]) -> Target {
     let is_good = !live.iter().any(Live::is_unproven);
     Target {

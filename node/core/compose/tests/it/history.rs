@@ -164,6 +164,23 @@ fn the_change_of_another_client_is_recorded_and_is_good_unless_it_has_paused() {
 }
 
 #[test]
+fn a_good_version_of_another_client_outlasts_its_next_failure() {
+    for (previous, number) in [("one", 1), ("two", 2)] {
+        let mut stack = Stack::default();
+        stack.deploy("one", Succeeded);
+        stack.live = vec![updating(web("bad", 1), "paused")];
+        stack.live[0].service.previous_spec = Some(web(previous, 1).service.spec);
+        let settled = history::settle(&stack.revisions, &stack.live, || false);
+        assert_eq!(settled.last().unwrap().changed, ["web"]);
+        let rollback = stack.rollback(None).unwrap();
+        for target in [history::fallback(&settled, &stack.live), rollback] {
+            assert_eq!(target.number, Some(number));
+            assert_eq!(target.services, versions(&[web(previous, 1)]));
+        }
+    }
+}
+
+#[test]
 fn a_failed_revision_that_has_recovered_is_good() {
     let mut stack = Stack::default();
     stack.deploy("slow", Failed);

@@ -309,6 +309,35 @@ fn a_deploy_that_failed_for_a_dependency_does_not_go_live_later() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_service_that_was_failing_before_does_not_undo_a_deploy() {
+    const FILE: &str = r#"
+x-quick: &quick
+  image: IMAGE
+  stop_signal: SIGKILL
+  deploy: {update_config: {monitor: 300ms}, restart_policy: {condition: any, delay: 200ms}}
+services:
+  db: {<<: *quick, command: 'sh -c "test ! -e /d/damaged && exec sleep 999"', volumes: ["data:/d"]}
+  web: {<<: *quick, command: sleep 901}
+volumes: {data: }
+"#;
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "shop", FILE);
+    p.expect(DEPLOY, 0, &[]);
+    let db = p.docker("ps -q --filter name=shop_db");
+    p.docker(&format!("exec {db} touch /d/damaged"));
+    p.docker(&format!("kill {db}"));
+    eventually("the database keeps crashing", LIMIT, || {
+        let tasks = p.docker("service ps --format {{.Error}} shop_db");
+        (tasks.matches("non-zero exit (1)").count() >= 2).then_some(())
+    });
+    p.edit("compose.yaml", "901", "902");
+    p.expect(DEPLOY, 1, &["stay, because shop_db had failed before"]);
+    assert_eq!(args(&p, "shop_web"), "[sleep 902]");
+    assert_eq!(outcomes(&p), "succeeded succeeded");
+}
+
+#[test]
 #[ignore = "writes 1,000 services: tests/run long stacks"]
 fn a_revision_has_1000_services() {
     let c = Cluster::form(1, 0);
@@ -376,7 +405,7 @@ fn roles_are_checked_before_the_first_write_of_a_revision() {
     let (p, deploy) = (&ci.project, super::deployer::DEPLOY);
     let low_port = "  x: {<<: *quick, command: sleep 999, ports: ['81:81'], depends_on: [web]}\nsecrets:";
     p.edit("compose.yaml", "\nsecrets:", &format!("\n{low_port}"));
-    ci.refused(deploy, "nothing was changed: services.x: user ci");
+    ci.refused(deploy, "nothing was changed: an admin must grant");
     for kind in ["service", "secret", "network"] {
         assert_eq!(p.docker(&format!("{kind} ls -q --filter name=shop")), "");
     }
