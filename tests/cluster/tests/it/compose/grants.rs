@@ -2,9 +2,11 @@
 
 use super::Project;
 use super::deployer::{Client, DEPLOY};
+use crate::mixed_builds::earlier;
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::{Host, User, run, run_ok};
+use shoal_tests_harness::{Host, User, eventually, run, run_ok};
 use std::fs;
+use std::time::Duration;
 
 const SHOP: &str = r#"
 x-quick: &quick
@@ -120,4 +122,20 @@ fn a_granted_folder_leads_to_no_other_files() {
     follower.refused(DEPLOY, "its path has a symbolic link");
     with("s3", &data).refused(DEPLOY, "overlaps the daemon's");
     assert_eq!(fs::read_dir(&private).unwrap().count(), 0);
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build: tests/run long builds"]
+fn mixed_builds_bind_no_granted_folder() {
+    let c = Cluster::form_of_builds(&[None, earlier()]);
+    let manager = &c.hosts[0];
+    let folder = c.world.dir().join("shop").display().to_string();
+    let user = manager.add_user("ci", &["--role", "deployer", "--stack", "shop"]);
+    let grant = || update(manager, &format!("--folder-add {folder}"));
+    assert!(grant().unwrap_err().contains("on every manager"));
+    manager.docker_ok(&["node", "demote", "host2"]);
+    eventually("the grant", Duration::from_secs(60), || grant().ok());
+    let ci = client(manager, &user, "shop", &ONE_BIND.replace("SOURCE", &folder));
+    ci.refused(DEPLOY, "needs a newer version of Shoal on every node");
+    assert_eq!(ci.project.docker("service ls -q"), "");
 }
