@@ -160,7 +160,7 @@ part_stacks() {
   use_postgres_image
   use_postgres_18_image
   SHOAL_ROUNDS=${SHOAL_DEPLOYS:-12} SHOAL_TEST_BIN=${SHOAL_RELEASE:-$SHOAL_TEST_BIN} \
-    cargo_test tests/cluster --ignored --test-threads=1 --skip=takeover --skip=recovery:: --skip=https:: compose::
+    cargo_test tests/cluster --ignored --test-threads=1 --skip=mixed_builds --skip=recovery:: --skip=https:: compose::
   fetch_clients "$tools/clients"
   for age in oldest newest; do
     export SHOAL_TEST_COMPOSE=$tools/clients/$age/docker-compose

@@ -67,7 +67,7 @@ fn a_version_that_never_listens_fails_beside_the_working_one() {
 }
 
 #[test]
-#[ignore = "waits for several slow starts"]
+#[ignore = "waits for several slow starts: tests/run long stacks"]
 fn slow_versions_and_their_rollbacks_lose_no_visitor() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "site", SITE);
