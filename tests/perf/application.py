@@ -1,11 +1,12 @@
-"""The build context that deploy.py deploys. It is generated once, and is always the same."""
+"""The Compose project that deploy.py deploys. It is generated once, and is always the same."""
 import os
 import random
 import string
 from collections.abc import Iterator
 from pathlib import Path
 
-DOCKERFILE = 'FROM labbench\nCOPY app /app\nCMD ["/netbench", "hold"]\n'
+DOCKERFILE = 'FROM labbench\nCOPY app /app\nCMD ["sh", "-c", "httpd -h / && exec /netbench hold"]\n'
+COMPOSE = "name: app\nservices:\n  web:\n    build: .\n    deploy:\n      replicas: {replicas}\n"
 BINARY_SHARE = 0.3
 
 
@@ -40,7 +41,8 @@ def file_name(number: int) -> str:
 
 
 class Application:
-    def __init__(self, cache: Path, megabytes: int, files: int) -> None:
+    def __init__(self, cache: Path, megabytes: int, files: int, replicas: int) -> None:
+        self.replicas = replicas
         self.folder = cache / f"application-{megabytes}MB-{files}"
         # It lies in the middle of the layer, so an edit moves the second half.
         self.edited = file_name(files // 2)
@@ -50,7 +52,9 @@ class Application:
                 path = self.folder / file_name(number)
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_bytes(content)
-            dockerfile.write_text(DOCKERFILE)
+        # Written last, because it marks the folder as complete.
+        dockerfile.write_text(DOCKERFILE)
+        (self.folder / "compose.yaml").write_text(COMPOSE.format(replicas=replicas))
         self.text = ""
 
     def edit(self) -> None:

@@ -26,9 +26,11 @@ HOST_STEPS = {
     "images": f"image:{SAMPLES}",
 }
 CLUSTER_STEPS = {"cluster-idle": "idle", "services": "create10", "update": "update", "worker": "worker", "leader": "elect"}
-STEPS = HOST_STEPS | CLUSTER_STEPS | {"deploy": "deploy"}
+# These start their own nodes.
+DEPLOY_STEPS = {"deploy": "deploy", "traffic": "traffic", "files": "files"}
+STEPS = HOST_STEPS | CLUSTER_STEPS | DEPLOY_STEPS
 STEP_TIMEOUT_S = 300
-DEPLOY_TIMEOUT_S = 600 * SAMPLES
+DEPLOY_TIMEOUT_S = 2400
 
 Samples = dict[str, dict[str, list[float]]]
 
@@ -43,9 +45,9 @@ class Lab:
     def measure(self, step: str) -> Samples:
         script = "bench.py" if step in HOST_STEPS else "swarm.py"
         reuse, self.ready = self.ready == script, None
-        if not reuse or step == "deploy":
+        if not reuse or step in DEPLOY_STEPS:
             node("down-all", check=False)
-        if step == "deploy":
+        if step in DEPLOY_STEPS:
             return run(script, STEPS[step], *self.engines, timeout_s=DEPLOY_TIMEOUT_S)
         if step in HOST_STEPS:
             if not reuse:

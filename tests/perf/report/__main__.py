@@ -15,10 +15,12 @@ PROJECT = HERE.parents[2]
 
 def outdated() -> dict[Path, str]:
     """The files that differ from the records, with their right text."""
-    records = {record.part: record for record in load(HERE.parent / "record")}
+    record = {record.part: record for record in load(HERE.parent / "record")}.get("headline")
+    if record is None:
+        raise ReportError("tests/perf/record has no run of headline")
     listed = tomllib.loads((HERE / "rows.toml").read_text(encoding="utf-8"))
     tables = {name: [Row(*row) for row in rows] for name, rows in listed.items()}
-    made = blocks(tables, records)
+    made = blocks(tables, record)
     files = {path: fill(path.read_text(encoding="utf-8"), made) for path in (PROJECT / "README.md", PROJECT / "docs/reference/performance.md")}
     return {path: text for path, text in files.items() if path.read_text(encoding="utf-8") != text}
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 # The first suffix that matches a metric's name gives its unit.
-UNITS = {"_MB_per_s": "MB/s", "_Gbit_per_s": "Gbit/s", "_per_s": "/s", "_ms": "ms", "_us": "µs", "_s": "s", "_MiB": "MiB", "_percent": "%"}
+UNITS = {"_MB_per_s": "MB/s", "_Gbit_per_s": "Gbit/s", "_per_s": "/s", "_ms": "ms", "_us": "µs", "_s": "s", "_MiB": "MiB", "_MB": "MB", "_percent": "%"}
 
 
 class ReportError(Exception):

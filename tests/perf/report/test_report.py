@@ -4,7 +4,7 @@ import unittest
 from compare import compare
 from figures import Figure, number
 from goals import missed
-from page import Row, fill, table
+from page import Row, blocks, fill, table
 from records import Record, ReportError
 
 
@@ -63,13 +63,17 @@ class Goals(unittest.TestCase):
         rows = self.rows({"a_ms": "≤ 0.25", "a_ms+b_ms": "≤ 0.1"})
         self.assertEqual(rows, ["| single | a_ms+b_ms | 3.00 ms | 10.0 ms | 0.30 | | 1 | ≤ 0.1 |"])
 
+    def test_a_goal_that_a_failure_left_unmeasured_is_listed(self):
+        self.assertIn("| a_ms | not measured |", missed({"single": {"a_ms": "≤ 1"}}, [record({"exec": {"shoal": "timeout"}})]))
+        self.assertRaises(ReportError, self.rows, {"c_ms": "≤ 1"})
+
     def test_a_goal_may_name_its_reference(self):
         self.assertIn("| 1.00 ms | 2.00 ms | 0.50 |", self.rows({"a_ms": ["≤ 0.1", "shoal", "b_ms"]})[0])
 
 
 class Page(unittest.TestCase):
     def table(self, run, reference="docker"):
-        return table([Row("a", "single", "a_ms", "unequal", reference)], {"single": run})
+        return table([Row("a", "a_ms", "unequal", reference)], run)
 
     def test_only_a_clear_difference_has_a_factor(self):
         for metric, ours, standing in [
@@ -82,11 +86,23 @@ class Page(unittest.TestCase):
         ]:
             self.assertEqual(Figure(metric, ours, [100] * 5).standing(), standing)
 
-    def test_a_table_has_its_notes_and_its_build(self):
-        self.assertIn("| a | 1.00 ms | 4.00 ms | 4.0× better | 1 | unequal |\n\nShoal 1.0.0;", self.table(record(a_ms=pair([1], [4]))))
+    def test_a_table_has_its_notes(self):
+        self.assertIn("| a | 1.00 ms | 4.00 ms | 4.0× better | 1 | unequal |", self.table(record(a_ms=pair([1], [4]))))
 
     def test_only_docker_is_called_docker(self):
-        self.assertNotIn("Docker", self.table(record(a_ms={"shoal": [1], "etcd": [2]}), "etcd"))
+        made = self.table(record(a_ms=pair([4], [8]), b_ms={"shoal": [2]}), "b_ms")
+        self.assertNotIn("Docker", made)
+        self.assertIn("| a | 4.00 ms | 2.00 ms | **2.0× worse** |", made)
+
+    def test_a_figure_of_shoal_alone_has_no_comparison(self):
+        self.assertIn("| a | 1.00 ms | | | 1 |", self.table(record(a_ms={"shoal": [1]}), ""))
+
+    def test_the_readme_counts_the_figures_that_it_leaves_out(self):
+        run = record(a_ms=pair([1], [4]), b_ms=pair([4], [1]), c_ms=pair([1], [1]))
+        rows = [Row(metric, metric) for metric in run.samples]
+        made = blocks({"readme": rows[:1], "all": rows, "floor": [Row("b", "b_ms", "", "a_ms")]}, run)
+        self.assertRegex(made["readme"], r"all 3 figures.*worse than Docker in 1 and level in 1\.$")
+        self.assertEqual(made["run"], "Shoal 1.0.0; 2 CPUs; 2026-01-01.")
 
     def test_a_figure_may_be_missing_only_after_a_failure(self):
         self.assertIn("| a | not measured |", self.table(record({"exec": {"shoal": "timeout"}}, a_ms={"docker": [1]})))
