@@ -1,5 +1,6 @@
 //! A gRPC channel over streams that the caller makes.
 
+use crate::silence::{PING_TIMEOUT, SilenceLimit};
 use hyper_util::rt::TokioIo;
 use std::future::Future;
 use std::io;
@@ -48,10 +49,41 @@ where
     Fut: Future<Output = io::Result<S>> + Send + 'static,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    open(addr, idle, idle * 2, connect)
+}
+
+/// As [`lazy`], for a connection that is closed after the silence that `limit` currently allows.
+pub fn with_silence_limit<F, Fut, S>(
+    addr: &str,
+    limit: impl Fn() -> Duration + Clone + Send + Sync + 'static,
+    connect: F,
+) -> Result<Channel, tonic::transport::Error>
+where
+    F: Fn(String) -> Fut + Clone + Send + Sync + 'static,
+    Fut: Future<Output = io::Result<S>> + Send + 'static,
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
+    open(addr, KEEPALIVE_SLOW, PING_TIMEOUT, move |addr| {
+        let (connecting, limit) = (connect(addr), limit.clone());
+        async move { Ok(SilenceLimit::new(connecting.await?, limit)) }
+    })
+}
+
+fn open<F, Fut, S>(
+    addr: &str,
+    idle: Duration,
+    ping_timeout: Duration,
+    connect: F,
+) -> Result<Channel, tonic::transport::Error>
+where
+    F: Fn(String) -> Fut + Clone + Send + Sync + 'static,
+    Fut: Future<Output = io::Result<S>> + Send + 'static,
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
     let endpoint = Endpoint::from_shared(format!("http://{addr}"))?
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(idle)
-        .keep_alive_timeout(idle * 2)
+        .keep_alive_timeout(ping_timeout)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)

@@ -17,6 +17,7 @@ pub mod channel;
 pub mod pieces;
 pub mod pipe;
 pub mod removed;
+pub mod silence;
 pub mod tunnel;
 
 mod packages {

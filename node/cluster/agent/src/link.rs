@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use shoal_api_wire::channel::{KEEPALIVE_SLOW, MESSAGE_BYTES_MAX, with_keepalive};
+use shoal_api_wire::channel::{MESSAGE_BYTES_MAX, with_silence_limit};
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
 use shoal_api_wire::dispatcher::{
     FromAgent, FromManager, Heartbeat, Hello, Welcome, from_agent, from_manager,
@@ -15,7 +15,7 @@ use shoal_node_core_session::{Beat, Next, Pulse, Search, Timing};
 use shoal_node_drivers_certs::Credentials;
 use shoal_raft_objects::codec;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
@@ -78,8 +78,9 @@ impl Dialer {
         loop {
             match self.search.poll(managers, uptime()) {
                 Next::Try(addr) => {
-                    let opening = Link::open(addr.clone(), credentials.clone(), description.clone());
-                    let opening = timeout(self.search.timing().hello_timeout(), opening);
+                    let limit = self.search.timing().hello_timeout();
+                    let opening = Link::open(addr.clone(), credentials.clone(), description.clone(), limit);
+                    let opening = timeout(limit, opening);
                     self.attempts.push(Box::pin(async move {
                         (addr, opening.await.unwrap_or(Err(SessionError::HelloTimeout)))
                     }));
@@ -106,6 +107,7 @@ pub struct Link {
     pub(crate) out: mpsc::Sender<FromAgent>,
     incoming: tonic::Streaming<FromManager>,
     pulse: Pulse,
+    silence_limit: watch::Sender<Duration>,
 }
 
 impl Link {
@@ -114,9 +116,12 @@ impl Link {
         addr: String,
         credentials: Credentials,
         description: Bytes,
+        opening_timeout: Duration,
     ) -> Result<(Self, Welcome), SessionError> {
-        // The keepalive can be slow, since heartbeats detect a dead manager.
-        let channel = with_keepalive(&addr, KEEPALIVE_SLOW, move |addr| {
+        // Until the Welcome, the caller's timeout applies.
+        let (silence_limit, limit) = watch::channel(opening_timeout);
+        let limit = move || *limit.borrow();
+        let channel = with_silence_limit(&addr, limit, move |addr| {
             let credentials = credentials.clone();
             async move { credentials.connect(&addr).await }
         })?;
@@ -130,6 +135,7 @@ impl Link {
             return Err(SessionError::Ended);
         };
         let pulse = Pulse::new(timing(&welcome), uptime(), rand::random());
+        silence_limit.send_replace(pulse.timing().connection_timeout());
         Ok((
             Self {
                 addr,
@@ -137,6 +143,7 @@ impl Link {
                 out,
                 incoming,
                 pulse,
+                silence_limit,
             },
             welcome,
         ))
@@ -168,7 +175,11 @@ impl Link {
             Some(Alive(_) | Acked(_)) => self.pulse.record_response(uptime()),
             // On a slow network, responses wait behind a large set.
             Some(Assignments(part)) if part.complete || !part.last => self.pulse.record_response(uptime()),
-            Some(Welcome(welcome)) => self.pulse.set_timing(timing(welcome), uptime(), rand::random()),
+            Some(Welcome(welcome)) => {
+                self.pulse.set_timing(timing(welcome), uptime(), rand::random());
+                self.silence_limit
+                    .send_replace(self.timing().connection_timeout());
+            }
             _ => self.pulse.record_activity(),
         }
         Ok(message)

@@ -65,6 +65,11 @@ impl Timing {
     pub fn overload_allowance(self) -> Duration {
         Duration::from_millis(self.nodes.min(10_000) / 100 * 150)
     }
+
+    /// The silence after which either end closes a connection. No session waits longer, so the keepalive ends none early.
+    pub fn connection_timeout(self) -> Duration {
+        self.grace + self.overload_allowance()
+    }
 }
 
 /// The agent.

@@ -41,6 +41,7 @@ use shoal_node_drivers_certs::{Credentials, Identity, Peer};
 use shoal_raft_objects::{NodeId, Role};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{broadcast, watch};
 use tonic::transport::server::Router;
 use tonic::{Extensions, Status};
@@ -121,6 +122,14 @@ impl ServerState {
             .read()
             .clone()
             .ok_or_else(|| Status::unavailable("this manager is not ready yet"))
+    }
+
+    /// The silence after which a connection is closed; zero on a node that holds no sessions.
+    pub fn connection_timeout(&self) -> Duration {
+        let manager = self.manager.read();
+        manager.as_ref().map_or(Duration::ZERO, |manager| {
+            manager.heartbeats.timing().connection_timeout()
+        })
     }
 
     /// The caller, if it has a certificate of this cluster that was not revoked.

@@ -6,6 +6,7 @@ mod stream;
 
 use crate::SwarmError;
 use shoal_api_wire::channel::{CONNECTION_WINDOW, KEEPALIVE_SLOW, STREAM_WINDOW};
+use shoal_api_wire::silence::PING_TIMEOUT;
 use shoal_api_wire::standby::standby_server::StandbyServer;
 use shoal_node_agent::{ImageSource, StandbyHost};
 use shoal_node_drivers_certs::{Credentials, cluster_socket};
@@ -57,10 +58,10 @@ impl Server {
     ) -> Self {
         let stop = CancellationToken::new();
         let (ready, incoming) = mpsc::channel::<io::Result<Conn>>(HANDSHAKES);
-        let accepting = accept(listener, credentials, ready, stop.clone());
+        let accepting = accept(listener, credentials, state.clone(), ready, stop.clone());
         let mut router = tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(KEEPALIVE_SLOW))
-            .http2_keepalive_timeout(Some(KEEPALIVE_SLOW))
+            .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .add_service(images::ImagesEndpoint::new(state.clone(), images));
@@ -106,6 +107,7 @@ fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
 async fn accept(
     listener: TcpListener,
     credentials: Credentials,
+    state: Arc<ServerState>,
     ready: mpsc::Sender<io::Result<Conn>>,
     stop: CancellationToken,
 ) {
@@ -130,11 +132,11 @@ async fn accept(
             }
         };
         let acceptor = acceptor.clone();
-        let ready = ready.clone();
+        let (ready, state) = (ready.clone(), state.clone());
         tokio::spawn(async move {
             match acceptor.accept(tcp, from).await {
                 // The listener has stopped meanwhile: the connection is dropped with it.
-                Ok((stream, peer)) => drop(ready.send(Ok(Conn::new(stream, peer, &acceptor))).await),
+                Ok((stream, peer)) => drop(ready.send(Ok(Conn::new(stream, peer, &acceptor, state))).await),
                 Err(error) => tracing::debug!(%error, %from, "TLS handshake failed"),
             }
             drop(slot);

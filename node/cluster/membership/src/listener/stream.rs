@@ -2,9 +2,12 @@
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Fuse, FusedFuture};
+use shoal_api_wire::silence::SilenceLimit;
 use shoal_node_drivers_certs::{Acceptor, Peer, ServerStream};
+use shoal_node_manager::serve::ServerState;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -14,14 +17,14 @@ use tonic::transport::server::Connected;
 const GRACE: Duration = Duration::from_secs(10);
 
 pub struct Conn {
-    stream: ServerStream,
+    stream: SilenceLimit<ServerStream>,
     peer: Peer,
     /// Resolves when the client has to connect again, with a newer certificate.
     outdated: Fuse<BoxFuture<'static, ()>>,
 }
 
 impl Conn {
-    pub fn new(stream: ServerStream, peer: Peer, acceptor: &Acceptor) -> Self {
+    pub fn new(stream: ServerStream, peer: Peer, acceptor: &Acceptor, state: Arc<ServerState>) -> Self {
         let (expired, distrusted) = (peer.expired.is_some(), acceptor.distrusted(&stream));
         let outdated = async move {
             if !expired {
@@ -31,7 +34,7 @@ impl Conn {
         };
         let outdated = outdated.boxed().fuse();
         Self {
-            stream,
+            stream: SilenceLimit::new(stream, move || state.connection_timeout()),
             peer,
             outdated,
         }
