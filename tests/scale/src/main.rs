@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use clap::Parser;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use load::{p99_ms, reach};
-use managers::{create_service, get, list};
+use managers::{Meter, Usage, create_service, get, list};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use shoal_tests_harness::{Host, Provider, World};
 use std::sync::Arc;
@@ -55,6 +55,15 @@ fn row(figure: &str, value: f64, unit: &str) {
     println!(
         "| {figure} | {value:.*} {unit} |",
         if value < 100.0 { 2 } else { 0 }
+    );
+}
+
+/// Other load on the machine disturbs CPU time less than rates. Heartbeats continue meanwhile, so the idle share is subtracted.
+fn cpu_row(operation: &str, busy: Usage, idle: Usage, count: f64) {
+    row(
+        &format!("CPU of the three managers for each {operation}, above idle"),
+        (busy.cpu - idle.cpus() * busy.seconds) / count * 1e6,
+        "µs",
     );
 }
 
@@ -102,9 +111,10 @@ fn run(options: Options) -> Result<()> {
             .build()
     })?;
     bench.join(&agents, invitation)?;
-    bench.assign()?;
-    bench.idle()?;
-    bench.requests(&worker)?;
+    let assigning = bench.assign()?;
+    let idle = bench.idle()?;
+    cpu_row("assignment", assigning, idle, bench.tasks() as f64);
+    bench.requests(&worker, idle)?;
     let peak = managers::peak_mib(&bench.managers)?;
     let _killed = bench.kill_leader()?;
     let start = Instant::now();
@@ -159,8 +169,8 @@ impl Bench {
         Ok(())
     }
 
-    fn assign(&self) -> Result<()> {
-        let start = Instant::now();
+    fn assign(&self) -> Result<Usage> {
+        let (start, meter) = (Instant::now(), Meter::start(&self.managers)?);
         for n in 0..self.options.services {
             create_service(&self.managers[0], &format!("web{n}"), self.options.replicas)?;
         }
@@ -178,23 +188,19 @@ impl Bench {
             start.elapsed().as_secs_f64(),
             "s",
         );
-        Ok(())
+        meter.read()
     }
 
-    fn idle(&self) -> Result<()> {
+    fn idle(&self) -> Result<Usage> {
         sleep(Duration::from_secs(self.options.heartbeat));
-        let (start, before) = (Instant::now(), managers::cpu_seconds(&self.managers)?);
+        let meter = Meter::start(&self.managers)?;
         sleep(Duration::from_secs(self.options.seconds.into()));
-        let used = managers::cpu_seconds(&self.managers)? - before;
-        row(
-            "idle, three managers together",
-            used / start.elapsed().as_secs_f64(),
-            "cores",
-        );
-        Ok(())
+        let idle = meter.read()?;
+        row("idle, three managers together", idle.cpus(), "cores");
+        Ok(idle)
     }
 
-    fn requests(&self, worker: &Host) -> Result<()> {
+    fn requests(&self, worker: &Host, idle: Usage) -> Result<()> {
         let (at, Options { rate, seconds, .. }) = (managers::leader(&self.managers)?, &self.options);
         let (leader, follower) = (&self.managers[at], &self.managers[(at + 1) % 3]);
         for (role, host) in [
@@ -211,10 +217,12 @@ impl Bench {
                 "ms",
             );
         }
+        let meter = Meter::start(&self.managers)?;
         let p99 = p99_ms(*rate, *seconds, |n| {
             create_service(leader, &format!("load{n}"), 0)
         })?;
         row(&format!("write at {rate} per second, 99th percentile"), p99, "ms");
+        cpu_row("write", meter.read()?, idle, f64::from(rate * seconds));
         Ok(())
     }
 

@@ -4,7 +4,7 @@ use crate::agent::Invitation;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use shoal_tests_harness::{Host, request};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub fn call(host: &Host, method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
     let answer = request(&host.socket(), method, path, body).with_context(|| format!("{method} {path}"))?;
@@ -75,8 +75,44 @@ fn proc_file(host: &Host, name: &str) -> Result<String> {
     Ok(std::fs::read_to_string(format!("/proc/{pid}/{name}"))?)
 }
 
+/// The CPU time of all managers during a phase, and its length, in seconds.
+#[derive(Clone, Copy)]
+pub struct Usage {
+    pub cpu: f64,
+    pub seconds: f64,
+}
+
+impl Usage {
+    pub fn cpus(self) -> f64 {
+        self.cpu / self.seconds
+    }
+}
+
+pub struct Meter<'a> {
+    hosts: &'a [Host],
+    start: Instant,
+    cpu_before: f64,
+}
+
+impl<'a> Meter<'a> {
+    pub fn start(hosts: &'a [Host]) -> Result<Self> {
+        Ok(Self {
+            hosts,
+            start: Instant::now(),
+            cpu_before: cpu_seconds(hosts)?,
+        })
+    }
+
+    pub fn read(&self) -> Result<Usage> {
+        Ok(Usage {
+            cpu: cpu_seconds(self.hosts)? - self.cpu_before,
+            seconds: self.start.elapsed().as_secs_f64(),
+        })
+    }
+}
+
 /// Of all together, so far.
-pub fn cpu_seconds(hosts: &[Host]) -> Result<f64> {
+fn cpu_seconds(hosts: &[Host]) -> Result<f64> {
     let mut ticks = 0.0;
     for host in hosts {
         // utime and stime in proc_pid_stat(5), in hundredths of a second.
