@@ -26,6 +26,9 @@ use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use http::Method;
 use serde_json::Value as Json;
+use shoal_api_types::labels::has_http_routes;
+use shoal_api_types::swarm::Service;
+use shoal_node_core_compose::removal;
 
 pub fn leaves() -> Vec<Leaf> {
     let mut all = write::leaves();
@@ -59,11 +62,30 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["service", "remove"]],
             about: "Delete services and stop their tasks",
             args: |c| names(c, "SERVICE"),
-            run: |s, m| Box::pin(each_path(s, m, Method::DELETE, |id| format!("/services/{id}"))),
+            run: |s, m| Box::pin(remove(s, m)),
         },
         logs::leaf(),
     ]);
     all
+}
+
+/// Docker's API has no warnings for a removal, so they are found here.
+async fn remove(s: &Session, m: &clap::ArgMatches) -> anyhow::Result<u8> {
+    let mut routed = Vec::new();
+    for name in list(m, "names") {
+        let found: Option<Service> = s.client.get(&format!("/services/{}", segment(&name)?)).await.ok();
+        routed.extend(found.filter(|service| has_http_routes(&service.spec.labels)));
+    }
+    let status = each_path(s, m, Method::DELETE, |id| format!("/services/{id}")).await?;
+    if !routed.is_empty() {
+        let remaining: Vec<Service> = s.client.get("/services").await.unwrap_or_default();
+        routed.retain(|old| remaining.iter().all(|other| other.id != old.id));
+        let specs = Vec::from_iter(remaining.iter().map(|service| &service.spec));
+        for finding in removal::opened(&Vec::from_iter(&routed), &specs) {
+            eprintln!("warning: {finding}");
+        }
+    }
+    Ok(status)
 }
 
 /// A missing service fails the command, after the tasks of the others are listed.

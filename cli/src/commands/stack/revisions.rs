@@ -41,7 +41,7 @@ pub async fn remove(s: &Session, stack: &str) -> Result<()> {
         removed => Ok(removed?),
     });
     let removed = removed.await;
-    removed.with_context(|| format!("could not remove the revisions of stack {stack}"))
+    removed.with_context(|| format!("could not remove stack {stack}"))
 }
 
 /// Has the leader apply the change, and prints its output. Returns the last line, unless `--detach` ends the wait before it.

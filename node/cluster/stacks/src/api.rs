@@ -180,10 +180,10 @@ pub async fn renew_login(client: &Client, service: &Service, login: HeaderMap) -
     Ok(())
 }
 
-/// `leave_data` has the values of that flag.
-pub async fn roll_back(client: &Client, service: &Service, leave_data: &[String]) -> Result<()> {
+/// `leave_data` has the values of that flag. Returns the daemon's warnings.
+pub async fn roll_back(client: &Client, service: &Service, leave_data: &[String]) -> Result<Vec<String>> {
     let spec = confirmed(&service.spec, leave_data);
-    Ok(client.post_json(&rollback_path(service), &spec).await?)
+    send(client, &rollback_path(service), &spec, HeaderMap::new()).await
 }
 
 pub(crate) fn needs_confirmation(error: &anyhow::Error) -> bool {

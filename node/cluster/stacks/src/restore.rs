@@ -88,7 +88,7 @@ impl Applier<'_> {
         if let Some(service) = write.deployed.filter(|_| write.is_previous()) {
             match api::roll_back(self.client, service, leave_data).await {
                 Err(error) if api::doubts_previous(&error) => {}
-                result => return result.map(|()| Vec::new()),
+                result => return result,
             }
         }
         let spec = confirmed(&write.spec, leave_data);

@@ -216,7 +216,7 @@ impl Applier<'_> {
                 match api::roll_back(client, service, &[]).await {
                     // The previous spec has other data, and must not run even for a moment.
                     Err(error) if api::needs_confirmation(&error) || api::doubts_previous(&error) => {}
-                    result => result?,
+                    result => drop(result?),
                 }
                 service
             }

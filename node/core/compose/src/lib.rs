@@ -31,6 +31,7 @@ pub mod removal;
 mod replicas;
 pub mod restore;
 pub mod revision;
+mod routes;
 pub mod selection;
 mod stack;
 mod subnets;

@@ -142,6 +142,7 @@ fn make<'a>(
     let refusals = conflicts::find(stack, &plan, cluster);
     plan.findings.refusals.extend(refusals);
     for found in [
+        crate::routes::check(stack, &plan, cluster),
         crate::subnets::check(stack, &plan, cluster, tasks),
         selection::check(stack, &plan, cluster),
     ] {

@@ -1,7 +1,7 @@
 //! When `--prune` removes a service, and which volumes `stack rm --volumes` deletes.
 
 use crate::placement::shares_data;
-use crate::{STACK_LABEL, Step};
+use crate::{Finding, STACK_LABEL, Step};
 use shoal_api_types::labels::{ADDRESSES, RESERVED_ADDRESSES, ServiceOptions};
 use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::swarm::{Service, ServiceSpec};
@@ -47,6 +47,19 @@ pub fn shares_route(old: &Service, new: &ServiceSpec) -> bool {
     routes(&old.spec)
         .zip(routes(new))
         .is_some_and(|(theirs, own)| own.claims().any(|(route, host)| theirs.at(route, host).is_some()))
+}
+
+/// Names the guarded paths of the `removed` services that the `remaining` ones then serve without that guard.
+pub fn opened(removed: &[&Service], remaining: &[&ServiceSpec]) -> Vec<Finding> {
+    let note = |old: &&Service| {
+        let what = http::guards::ended(&old.spec, None, remaining.iter().copied())?;
+        let message = format!(
+            "its removal ends the protection of {what}, because another service takes those requests: \
+             if you did not mean that, give that service a route with the label"
+        );
+        Some(Finding::new(&old.spec.name, message))
+    };
+    removed.iter().filter_map(note).collect()
 }
 
 /// Whether a pruned service that is in nobody's way serves until the deploy is ready, because it may have been renamed.

@@ -4,7 +4,7 @@ use crate::{advice, certificates, guards, hosts, logins, settings};
 use shoal_node_core_cluster::http::{self, Conflict};
 use shoal_node_core_cluster::secret_versions;
 use shoal_raft_objects::labels::{
-    HTTP_AUTH, HTTP_HOST, HTTP_TLS, HttpLogin, HttpRoute, HttpTls, http_secrets,
+    HTTP_AUTH, HTTP_HOST, HTTP_TLS, HttpLogin, HttpRoute, HttpTls, SHARED_WITH, http_secrets,
 };
 use shoal_raft_objects::{HttpRoutes, Secret, Service, ServiceId, ServiceSpec, Time};
 use shoal_raft_store::State;
@@ -135,6 +135,36 @@ pub fn uses_secret(spec: &ServiceSpec, name: &str) -> bool {
     http_secrets(&spec.labels).any(|own| own.eq_ignore_ascii_case(name))
 }
 
+/// Refuses to close the sites of another stack. Names none of them, because a deployer's role may hide them.
+pub fn removal(state: &State, service: &Service) -> Result<(), String> {
+    match logins::foreign_users(state, service).next() {
+        None => Ok(()),
+        Some(_) => Err(format!(
+            "service {} is in use as the login of another stack's routes, which would admit nobody: change those first \
+             (see `shoal ingress status`), or let an admin remove its label {SHARED_WITH}",
+            service.spec.name
+        )),
+    }
+}
+
+/// For a service that was updated after `before`. An admin can always end the sharing, so this is no refusal.
+pub fn closed_logins(before: &State, state: &State, id: &ServiceId) -> Option<String> {
+    let (old, new) = (before.service(id)?, state.service(id)?);
+    // The leader may not have withdrawn its routes yet.
+    let has_route = http::requested(&new.spec)
+        .ok()?
+        .is_some_and(|own| own.first_forwarded().is_some());
+    let is_closed = |(user, route): (&Service, &HttpRoute)| {
+        logins::fault(before, user, route).is_none()
+            && (!has_route || logins::fault(state, user, route).is_some())
+    };
+    logins::foreign_users(before, old).any(is_closed).then(|| {
+        "routes of another stack use this service as their login, and now admit nobody: \
+         roll back, or change their auth (see `shoal ingress status`)"
+            .into()
+    })
+}
+
 /// For a service that was just stored. `old` is the spec that it had.
 pub fn warnings(state: &State, id: &ServiceId, old: Option<&ServiceSpec>) -> Vec<String> {
     let Some(service) = state.service(id) else {
@@ -142,7 +172,7 @@ pub fn warnings(state: &State, id: &ServiceId, old: Option<&ServiceSpec>) -> Vec
     };
     unserved(state, service)
         .into_iter()
-        .chain(old.and_then(|old| guards::ended(state, old, &service.spec)))
+        .chain(guards::warnings(state, &service.spec, old))
         .chain(crate::wildcards::hidden_path(state, &service.spec, old))
         .chain(crate::unreached::warning(state, &service.spec, old))
         .chain(advice::of(&service.spec, old))

@@ -1,9 +1,9 @@
 //! A login or a list of addresses ends only on request, and never silently.
 
 use shoal_node_core_cluster::http;
+use shoal_node_core_cluster::http::guards::{self, Bypass};
 use shoal_raft_objects::labels::{
-    HTTP_ALLOW, HTTP_AUTH, HttpRoute, HttpRules, STACK_OWN_ROUTES, STACK_REVISION, has_http_routes, http_key,
-    http_labels, http_routes,
+    HttpRoute, STACK_OWN_ROUTES, STACK_REVISION, has_http_routes, http_key, http_labels, http_routes,
 };
 use shoal_raft_objects::{HttpRoutes, ServiceSpec};
 use shoal_raft_store::State;
@@ -75,72 +75,55 @@ fn keep_routes(old: &ServiceSpec, spec: &mut ServiceSpec) -> Option<String> {
     )
 }
 
-/// Warns of a place that `spec` still serves, but without a guard that `old` had there.
-pub(crate) fn ended(state: &State, old: &ServiceSpec, spec: &ServiceSpec) -> Option<String> {
-    let (old, new) = (http::requested(old).ok()??, http::requested(spec).ok()??);
-    let is_elsewhere = |route: &HttpRoute, host: &str| {
-        let others = state.services_of_host(host);
-        let others = others.filter(|other| other.spec.name != spec.name);
-        let mut theirs = others
-            .filter_map(|other| other.http.as_ref())
-            .flat_map(|http| http.all());
-        theirs.any(|other| other.place() == route.place() && other.hosts.contains(host))
-    };
-    let mut opened = old.claims().chain(new.claims()).filter_map(|(place, host)| {
-        let was = &serving(&old.routes, place, host)?.rules;
-        let is = &serving(&new.routes, place, host)?.rules;
-        let label = lacking(was, is)?;
-        (!is_elsewhere(place, host)).then(|| (format!("{host}{}", place.path), label))
-    });
-    let (first, label) = opened.next()?;
-    let others = match opened.any(|(other, _)| other != first) {
-        true => " and other routes",
-        false => "",
-    };
-    Some(format!(
-        "this version ends the protection of {first}{others} by {label}: if you did not mean that, set the label again"
-    ))
+/// Warns of what `spec` opens.
+pub(crate) fn warnings(state: &State, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Vec<String> {
+    let all = state.services().iter().map(|service| &service.spec);
+    let ended = old
+        .and_then(|old| guards::ended(old, Some(spec), all))
+        .map(|what| {
+            format!(
+                "this version ends the protection of {what}: if you did not mean that, set the label again"
+            )
+        });
+    let aliases = |spec| aliases(&http::requested(spec).ok().flatten().unwrap_or_default());
+    let known = old.map(aliases).unwrap_or_default();
+    let alias = aliases(spec).into_iter().find(|it| !known.contains(it));
+    ended.into_iter().chain(alias).collect()
 }
 
-/// The label of a guard that only `was` has.
-pub(crate) fn lacking(was: &HttpRules, is: &HttpRules) -> Option<&'static str> {
-    match () {
-        () if was.login.is_some() && is.login.is_none() => Some(HTTP_AUTH),
-        () if was.allow.is_some() && is.allow.is_none() => Some(HTTP_ALLOW),
-        () => None,
-    }
+/// Only a warning, because an application may serve other pages under each name.
+fn aliases(own: &HttpRoutes) -> BTreeSet<String> {
+    let describe = |Bypass {
+                        guarded,
+                        host,
+                        open,
+                        label,
+                    }| {
+        let has_same_pages = open.target() == guarded.target()
+            && [open, guarded].iter().all(|it| !it.rules.strip || it.path == "/");
+        let (path, other) = (&guarded.path, guarded.hosts.first()?);
+        (has_same_pages && !open.is_guarded()).then(|| {
+            format!(
+                "{host}{path} is open, although {other}{path} has {label}: if they are the same pages, \
+                 add {host} to the host names of that route"
+            )
+        })
+    };
+    guards::bypasses(own).into_iter().filter_map(describe).collect()
 }
 
-/// A name with routes of its own takes none from its wildcard. Describes each guarded path of the wildcard that a shorter path
-/// of such a name leads to the same tasks.
+/// A name with routes of its own takes none from its wildcard. Describes each guarded path of the wildcard that this opens.
 pub(crate) fn bypassed(own: &HttpRoutes) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    for (wide, wildcard) in own
-        .claims()
-        .filter(|(route, host)| route.is_guarded() && host.starts_with('*'))
-    {
-        let below = |host: &&String| *host != wildcard && http::wildcard_of(host) == *wildcard;
-        found.extend(own.hosts().into_iter().filter(below).filter_map(|host| {
-            let route = serving(&own.routes, wide, host).filter(|it| it.place() != wide.place())?;
-            let label = lacking(&wide.rules, &route.rules)?;
-            Some(format!(
+    let describe = |Bypass {
+                        guarded, host, label, ..
+                    }| {
+        let (wildcard, path) = (http::wildcard_of(host), &guarded.path);
+        guarded.hosts.contains(&wildcard).then(|| {
+            format!(
                 "{host}{path} would be open, although {wildcard}{path} has {label}, because a name with a route of its own \
-                 takes none from a wildcard: add {host} to the host names of that route, or give it an open route for {path}",
-                path = wide.path
-            ))
-        }));
-    }
-    found
-}
-
-/// The route that takes the requests for the place of `place` to the service's tasks.
-fn serving<'a>(routes: &'a [HttpRoute], place: &HttpRoute, host: &str) -> Option<&'a HttpRoute> {
-    let best = |host: &str| {
-        let covers = |route: &&HttpRoute| {
-            route.matches(&place.path) && (place.exact || !route.exact) && route.hosts.contains(host)
-        };
-        routes.iter().filter(covers).max_by_key(|route| route.rank())
+                 takes none from a wildcard: add {host} to the host names of that route, or give it an open route for {path}"
+            )
+        })
     };
-    let route = best(host).or_else(|| best(&http::wildcard_of(host)));
-    route.filter(|route| route.is_forwarded())
+    guards::bypasses(own).into_iter().filter_map(describe).collect()
 }

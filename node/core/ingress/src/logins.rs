@@ -91,6 +91,28 @@ pub(crate) fn fault(state: &State, user: &Service, route: &HttpRoute) -> Option<
     Some(format!("its login admits nobody: {why}"))
 }
 
+/// The routes of other stacks whose login is `login`, each with its service.
+pub(crate) fn foreign_users<'a>(
+    state: &'a State,
+    login: &'a Service,
+) -> impl Iterator<Item = (&'a Service, &'a HttpRoute)> {
+    let is_shared = login.http.is_some() && login.spec.labels.contains_key(SHARED_WITH);
+    let all = state.services().iter().take_while(move |_| is_shared);
+    let others = all.filter(|user| http::stack(&user.spec) != http::stack(&login.spec));
+    let routes = others.flat_map(|user| {
+        user.http
+            .iter()
+            .flat_map(|it| it.all())
+            .map(|route| (&**user, route))
+    });
+    routes.filter(move |(user, route)| match &route.rules.login {
+        Some(HttpLogin::Forward(forward)) => {
+            service(state, user, forward).is_some_and(|it| it.service == login.id)
+        }
+        _ => false,
+    })
+}
+
 /// A login's requests bypass that service's own rules, and it decides who gets in. So this holds for an admin's routes too:
 /// another stack may create a service with a name that has become free.
 fn is_usable(service: &Service, stack: &str) -> bool {

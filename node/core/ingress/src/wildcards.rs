@@ -3,8 +3,8 @@
 //! They share its certificate but not its routes: whoever can pick a name in the wildcard's application must not get the
 //! other paths of such a name.
 
-use crate::{guards, hosts};
-use shoal_node_core_cluster::http;
+use crate::hosts;
+use shoal_node_core_cluster::http::{self, guards};
 use shoal_raft_objects::ServiceSpec;
 use shoal_raft_objects::labels::HttpRoute;
 use shoal_raft_store::State;
@@ -26,10 +26,7 @@ pub(crate) fn hidden_path(state: &State, spec: &ServiceSpec, old: Option<&Servic
         let granted = hosts::routes(state, host).into_iter().map(|(_, route)| route);
         let wanted = own.all().filter(|route| route.hosts.contains(*host));
         let all: Vec<_> = granted.chain(wanted).collect();
-        let successor = |wide: &HttpRoute| {
-            let covering = all.iter().filter(|it| it.matches(&wide.path) && (wide.exact || !it.exact));
-            covering.max_by_key(|it| it.rank())
-        };
+        let successor = |wide: &HttpRoute| guards::serving(all.iter().copied(), host, wide.place());
         let wide = hosts::routes(state, &wildcard);
         let opened = wide.iter().find_map(|(_, wide)| {
             let route = successor(wide).filter(|it| it.is_forwarded())?;

@@ -148,6 +148,11 @@ impl Services for Control {
                 &old.id,
                 Some(&old.spec),
             ));
+            notes.extend(ingress::check::closed_logins(
+                &state,
+                &self.manager.ledger.state(),
+                &old.id,
+            ));
             let ends = is_off
                 || (old.spec.labels.contains_key(BACKUP)
                     && next.is_some_and(|next| !next.labels.contains_key(BACKUP)));
@@ -224,9 +229,11 @@ impl Services for Control {
             crate::volumes::enable(&self.manager).await?;
         }
         let decide = |state| async move {
+            let service = find_service(&state, id)?;
+            ingress::check::removal(&state, &service).map_err(Error::conflict)?;
             Ok(Write::Delete {
                 kind: Kind::Service,
-                id: find_service(&state, id)?.id.to_string(),
+                id: service.id.to_string(),
                 touched: None,
             })
         };

@@ -9,7 +9,9 @@ use shoal_api_types::swarm::{
     RevisionKind, RevisionOutcome, StackChange, StackChangeResponse, StackHistory, StackProgress,
     StackRevision,
 };
+use shoal_node_core_cluster::http;
 use shoal_node_core_compose::{differences, history};
+use shoal_node_core_ingress::check;
 use shoal_node_stacks::Checkpoint;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{FeatureLevel, NetworkId};
@@ -91,7 +93,16 @@ impl Stacks for Control {
     }
 
     async fn remove_stack_history(&self, stack: &str) -> Result<()> {
-        let remove = |state: &State| Ok((store::replace(state, stack, Vec::new()), ()));
+        let remove = |state: &State| {
+            // This is the first request of `stack rm`, so a refusal leaves the stack whole.
+            let mut own = state
+                .services()
+                .iter()
+                .filter(|it| http::stack(&it.spec) == stack);
+            own.try_for_each(|service| check::removal(state, service))
+                .map_err(Error::conflict)?;
+            Ok((store::replace(state, stack, Vec::new()), ()))
+        };
         self.manager.ledger.change(remove).await?;
         self.manager.stack_submitted.notify_one();
         Ok(())

@@ -1,5 +1,6 @@
 //! Labels apply at once, but tasks are replaced one by one. Meanwhile a route keeps what the previous tasks rely on.
 
+use super::guards::{lacking, serving};
 use crate::orchestrator::is_dirty;
 use crate::task::{is_desired, is_over};
 use shoal_raft_objects::labels::{HttpLogin, HttpRoute, HttpTarget, http_routes, http_targets};
@@ -89,13 +90,6 @@ struct Change {
     is_omitted: bool,
 }
 
-/// The route that takes the requests for a place.
-fn serving<'a>(routes: &'a [HttpRoute], host: &str, (path, exact): (&str, bool)) -> Option<&'a HttpRoute> {
-    let covers =
-        |route: &&HttpRoute| route.matches(path) && (exact || !route.exact) && route.hosts.contains(host);
-    routes.iter().filter(covers).max_by_key(|route| route.rank())
-}
-
 /// `None` if the wanted routes can serve the place as they are.
 fn change(
     granted: &[HttpRoute],
@@ -141,8 +135,7 @@ fn change(
             return like(working, true);
         }
     }
-    let (was, is) = (&old.rules, &new.rules);
-    let opens = (was.allow.is_some() && is.allow.is_none()) || (was.login.is_some() && is.login.is_none());
+    let opens = lacking(&old.rules, &new.rules).is_some();
     like(own, false).filter(|_| opens && old.is_forwarded())
 }
 

@@ -2,6 +2,7 @@
 
 mod backends;
 mod claims;
+pub mod guards;
 mod handover;
 mod proxies;
 

@@ -324,6 +324,40 @@ fn a_login_that_leads_nowhere_is_refused_before_any_write() {
 }
 
 #[test]
+fn pruning_a_guarded_path_says_that_another_service_takes_it() {
+    let site = "web: {image: i, x-shoal: {http: {host: w.example}}}";
+    let admin = "admin: {image: i, x-shoal: {http: {host: w.example, path: /admin, allow: private}}}";
+    let mut cluster = cluster();
+    deploy(&mut cluster, &format!("{site}, {admin}"), 2);
+    let notes = |file: &str| text(&plan(&stack(file), &cluster, &[], true).findings.notes);
+    assert!(notes(site).contains("p_admin: its removal ends the protection of w.example/admin"));
+    let renamed = format!("{site}, {}", admin.replace("admin:", "staff:"));
+    assert!(!notes(&renamed).contains("ends the protection"));
+}
+
+#[test]
+fn a_names_first_route_does_not_take_its_other_paths_down() {
+    let file = |routes: &str| format!("web: {{image: i, x-shoal: {{http: {{host: '*.w.lan'{routes}}}}}}}");
+    let admin = "admin: {host: a.w.lan, path: /admin, allow: private}";
+    let mut cluster = cluster();
+    let refusals =
+        |cluster: &Cluster, file: &str| text(&plan(&stack(file), cluster, &[], true).findings.refusals);
+    let hiding = file(&format!(", routes: {{{admin}}}"));
+    assert_eq!(refusals(&cluster, &hiding), "", "nothing is served yet");
+    deploy(&mut cluster, &file(""), 2);
+    assert!(refusals(&cluster, &hiding).contains("a.w.lan/ would get 404"));
+    for accepted in [
+        hiding.replace("'*.w.lan'", "['*.w.lan', a.w.lan]"),
+        file(&format!(
+            ", routes: {{{admin}, rest: {{host: a.w.lan, allow: none}}}}"
+        )),
+        file("") + ", released: {image: i, x-shoal: {http: {host: a.w.lan, path: /api}}}",
+    ] {
+        assert_eq!(refusals(&cluster, &accepted), "", "{accepted}");
+    }
+}
+
+#[test]
 fn a_port_is_freed_before_it_is_taken() {
     let (mut cluster, port) = (cluster(), "ports: [{target: 1, published: 2}]");
     deploy(

@@ -520,6 +520,75 @@ fn a_version_that_ends_a_guard_says_so() {
 }
 
 #[test]
+fn a_guard_that_another_service_or_name_passes_is_named() {
+    let admin = "host=a path=/admin allow=none";
+    let warnings = |old: &str, new: &str, other: &str| {
+        let mut w = World::new();
+        w.deploy(&[spec("m_web", new), spec("m_other", other)]);
+        check::warnings(&w.state, &"m_web".into(), Some(&spec("m_web", old))).concat()
+    };
+    for (other, is_opened) in [
+        ("host=a", true),
+        ("host=a path=/admin", true),
+        ("host=a allow=private", false),
+        ("host=a redirect=https://b", false),
+        ("host=b", false),
+    ] {
+        let text = warnings(admin, "", other);
+        assert_eq!(
+            text.contains("ends the protection of a/admin"),
+            is_opened,
+            "{other}: {text}"
+        );
+    }
+    let site = "host=a routes.admin.path=/admin routes.admin.allow=none";
+    for (more, is_opened) in [
+        ("", true),
+        ("routes.admin.host=a,b", false),
+        ("routes.b.redirect=https://a", false),
+        ("routes.b.port=81", false),
+        ("routes.b.path=/api", false),
+    ] {
+        let new = format!("{site} routes.b.host=b {more}");
+        let text = warnings(site, &new, "");
+        assert_eq!(
+            text.contains("b/admin is open, although a/admin"),
+            is_opened,
+            "{more}: {text}"
+        );
+        assert!(!warnings(&new, &new, "").contains("is open"));
+    }
+}
+
+#[test]
+fn a_login_that_another_stack_uses_does_not_end_unnoticed() {
+    let sso = |labels, shared: &str| {
+        let mut sso = spec("n_sso", labels);
+        sso.labels.insert("shoal.shared-with".into(), shared.into());
+        sso
+    };
+    let mut w = World::new();
+    let refusal = |w: &World| check::removal(&w.state, w.state.service_named("n_sso").unwrap()).err();
+    w.deploy(&[
+        sso("host=login", "m"),
+        spec("n_own", "host=b auth=http://n_sso:81/"),
+    ]);
+    assert_eq!(refusal(&w), None);
+    w.deploy(&[spec("m_a", "host=a auth=http://n_sso:81/")]);
+    assert!(refusal(&w).is_some_and(|why| why.contains("in use as the login") && !why.contains("m_a")));
+    let before = w.state.clone();
+    for (new, is_closed) in [
+        (sso("host=other", "*"), false),
+        (sso("", "m"), true),
+        (sso("host=login", "x"), true),
+    ] {
+        w.deploy(&[new]);
+        let warning = check::closed_logins(&before, &w.state, &"n_sso".into());
+        assert_eq!((warning.is_some(), refusal(&w).is_none()), (is_closed, is_closed));
+    }
+}
+
+#[test]
 fn a_proxy_that_cannot_learn_of_a_guard_is_named() {
     let mut w = World::new();
     let [open, guarded, closed] =

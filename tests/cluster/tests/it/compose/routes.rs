@@ -252,6 +252,62 @@ services:
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn no_return_or_removal_opens_or_closes_a_site_silently() {
+    let service = |name: &str, command: &str, deploy: &str, http: &str| {
+        format!(
+            "  {name}: {{image: IMAGE, command: {command}, stop_signal: SIGKILL, x-shoal: {{http: {{port: 80, {http}}}}}, \
+             deploy: {{update_config: {{monitor: 300ms{deploy}}}, labels: {{shoal.shared-with: wiki}}}}}}\n"
+        )
+    };
+    let file = |services: &[&str]| format!("services:\n{}", services.concat());
+    let web = service("web", "httpd -f", "", "host: a.lan");
+    let admin = service("admin", "httpd -f", "", "host: a.lan, path: /admin, allow: none");
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let sso = Project::new(host, "sso", &file(&[&web]));
+    let shoal = |line: &str, status, phrases: &[&str]| {
+        check_output(
+            line,
+            run(&mut sso.inside(host.shoal_command(&[]), line)),
+            status,
+            phrases,
+        )
+    };
+    let deploy = |services: &[&str], status, phrases: &[&str]| {
+        std::fs::write(
+            sso.dir.join("compose.yaml"),
+            file(services).replace("IMAGE", IMAGE),
+        )
+        .unwrap();
+        sso.expect(super::DEPLOY, status, phrases);
+    };
+    deploy(&[&web], 0, &[]);
+    for action in ["", ", failure_action: rollback"] {
+        let broken = service("web", "nothing", action, "host: a.lan, allow: none");
+        deploy(&[&broken], 1, &["ends the protection of a.lan/ by"]);
+    }
+    deploy(&[&web, &admin], 0, &[]);
+    shoal(
+        "service rm sso_admin",
+        0,
+        &["its removal ends the protection of a.lan/admin"],
+    );
+
+    let guarded = service("web", "httpd -f", "", "host: b.lan, auth: 'http://sso_web:80/'");
+    Project::new(host, "wiki", &file(&[&guarded])).expect(super::DEPLOY, 0, &[]);
+    shoal("stack rm sso", 1, &["in use as the login"]);
+    shoal("service rm sso_web", 1, &["in use as the login"]);
+    shoal("stack history sso", 0, &["returned"]);
+    shoal(
+        "service update -d --label-rm shoal.shared-with sso_web",
+        0,
+        &["now admit nobody"],
+    );
+    shoal("stack rm sso", 0, &[]);
+}
+
+#[test]
 #[ignore = "needs the programs of an earlier build: tests/run long builds"]
 fn mixed_builds_drop_no_guard_silently() {
     const GUARDED: &str = "services: {web: {image: IMAGE, x-shoal: {http: {host: a.lan, allow: none}}}}";
