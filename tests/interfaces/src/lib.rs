@@ -1,10 +1,12 @@
-//! Fails when a command, flag, configuration key, route, label, metric or log key of `list.txt` no longer exists.
+//! Fails when a command, flag, configuration key, route, label, metric or log key of `list.txt` no longer exists, or when the
+//! manual names one that does not exist.
 //!
 //! `UPDATE_DOCS=1 cargo test -p shoal-tests-interfaces` adds new entries to the list, and never removes one. No crate imports
 //! this one.
 #![cfg(test)]
 
 mod list;
+mod manual;
 mod sources;
 mod tables;
 

@@ -13,12 +13,12 @@ use serde_json::json;
 
 const EXAMPLES: &str = "\
 Examples:
-  shoal build -t web .                        build the Dockerfile in this directory
-  shoal build -t web --explain .              build, and explain why each step ran
-  shoal build -t reg.example/web --push .     build, and push the image
-  shoal build https://git.example/web.git     build from a Git repository
-  shoal build --secret id=npm,src=.npmrc .    offer a file to RUN --mount=type=secret,id=npm
-  shoal build --target binaries -o dist .     write a stage's files to the directory dist";
+  shoal build -t web .                        # build the Dockerfile in this directory
+  shoal build -t web --explain .              # build, and explain why each step ran
+  shoal build -t reg.example/web --push .     # build, and push the image
+  shoal build https://git.example/web.git     # build from a Git repository
+  shoal build --secret id=npm,src=.npmrc .    # offer a file to RUN --mount=type=secret,id=npm
+  shoal build --target binaries -o dist .     # write a stage's files to the directory dist";
 
 pub const PUSH_NEEDS_TAG: &str = "--push needs a name for the image: add --tag REGISTRY/NAME";
 

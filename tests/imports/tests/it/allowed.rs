@@ -658,7 +658,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-drivers-certs",
         ],
     ),
-    ("tests-interfaces", &["api-types", "cli", "node-core-access"]),
+    ("tests-interfaces", &["api-types", "cli", "node-core-access", "node-core-compose"]),
     ("tests-imports", &[]),
     ("cli-platform", &[]),
     (
