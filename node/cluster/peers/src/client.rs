@@ -7,7 +7,9 @@ use parking_lot::RwLock;
 use shoal_api_wire::images::{MeetRequest, ReadDeltaRequest, ReadRequest, ResolveRequest};
 use shoal_api_wire::pieces;
 use shoal_node_agent::Peers;
-use shoal_node_drivers_images::{Ask, Digest, Error, Meeting, Offer, Piece, Pieces, Result, Transport};
+use shoal_node_drivers_images::{
+    Ask, Digest, Encoding, Error, Meeting, Offer, Piece, Pieces, Result, Transport,
+};
 use shoal_raft_objects::NodeId;
 use std::sync::Arc;
 use tonic::{Code, Status};
@@ -115,11 +117,14 @@ impl Transport for PeerNodes {
             let name = node.to_owned();
             let node = NodeId::from(node);
             let digest = ask.digest.to_string();
-            let pieces = if let Some(base) = ask.base {
-                let request = ReadDeltaRequest {
-                    digest,
-                    base: base.to_string(),
-                };
+            let base = match ask.encoding {
+                Encoding::Plain => None,
+                Encoding::Compressed => Some(String::new()),
+                Encoding::Delta(base) => Some(base.to_string()),
+            };
+            let pieces = if let Some(base) = base {
+                let offset = ask.offset;
+                let request = ReadDeltaRequest { digest, base, offset };
                 let mut client = self.check(&node, self.peers()?.images(&node))?;
                 self.check(&node, client.read_delta(request).await)?
                     .into_inner()

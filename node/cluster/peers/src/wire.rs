@@ -1,7 +1,7 @@
 //! Conversions between gRPC messages and the image store's types.
 
 use shoal_api_wire::images as wire;
-use shoal_node_drivers_images::{Ask, Descriptor, Digest, Error, Meeting, Offer, Platform, Result};
+use shoal_node_drivers_images::{Ask, Descriptor, Digest, Encoding, Error, Meeting, Offer, Platform, Result};
 
 pub(crate) fn digest(text: &str) -> Result<Digest> {
     Digest::parse(text)
@@ -88,15 +88,19 @@ pub(crate) fn ask_from(from: wire::ReadRequest) -> Result<Ask> {
         digest: digest(&from.digest)?,
         offset: from.offset,
         manifest: manifest.map(|text| digest(text)).transpose()?,
-        base: None,
+        encoding: Encoding::Plain,
     })
 }
 
 pub(crate) fn delta_ask_from(from: &wire::ReadDeltaRequest) -> Result<Ask> {
+    let (offset, encoding) = match from.base.as_str() {
+        "" => (from.offset, Encoding::Compressed),
+        base => (0, Encoding::Delta(digest(base)?)),
+    };
     Ok(Ask {
         digest: digest(&from.digest)?,
-        offset: 0,
+        offset,
         manifest: None,
-        base: Some(digest(&from.base)?),
+        encoding,
     })
 }

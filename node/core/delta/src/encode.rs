@@ -13,6 +13,7 @@ pub(crate) const CHUNKS_MAX: usize = 900_000;
 /// Bytes of the archive after which the delta is flushed, so that the receiver works at the same time.
 const FLUSH_EVERY: usize = 8 << 20;
 const LEVEL: i32 = 1;
+const LITERAL_MAX: usize = 120 << 10;
 
 /// Writes the delta that makes `archive` from `base`.
 pub fn encode(base: impl Read, archive: impl Read, delta: impl Write) -> io::Result<()> {
@@ -20,6 +21,17 @@ pub fn encode(base: impl Read, archive: impl Read, delta: impl Write) -> io::Res
     each_chunk(base, |hash, length| offsets.add(hash, length))?;
     let mut out = compressor(delta, LEVEL)?;
     write_runs(&offsets, archive, &mut out)?;
+    out.finish()?.flush()
+}
+
+/// Writes a delta that only compresses, so `bytes` may be any part of an archive.
+pub fn encode_without_base(mut bytes: impl Read, delta: impl Write) -> io::Result<()> {
+    let (mut out, mut buffer) = (compressor(delta, LEVEL)?, vec![0; LITERAL_MAX]);
+    while let count @ 1.. = bytes.read(&mut buffer)? {
+        let (offset, length) = (None, count as u32);
+        Run { offset, length }.write(&mut out)?;
+        out.write_all(&buffer[..count])?;
+    }
     out.finish()?.flush()
 }
 
@@ -33,7 +45,7 @@ pub(crate) fn write_runs(offsets: &Offsets, archive: impl Read, mut out: impl Wr
     let (mut chunks, mut copy, mut unflushed) = (Chunks::new(archive), Run::default(), 0);
     while let Some(chunk) = chunks.next()? {
         let run = Run {
-            offset: offsets.by_hash.get(&xxh3_64(chunk)).copied(),
+            offset: offsets.find(chunk),
             length: chunk.len() as u32,
         };
         if run.offset.is_none() {
@@ -74,6 +86,10 @@ impl Offsets {
     pub fn add(&mut self, hash: u64, length: u32) {
         self.by_hash.entry(hash).or_insert(self.end);
         self.end += u64::from(length);
+    }
+
+    pub fn find(&self, chunk: &[u8]) -> Option<u64> {
+        self.by_hash.get(&xxh3_64(chunk)).copied()
     }
 }
 

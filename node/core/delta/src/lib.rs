@@ -13,13 +13,15 @@ mod chunks;
 mod decode;
 mod encode;
 mod format;
+mod link;
 mod upload;
 
 pub use bases::{Candidate, Layer, choose_bases};
 pub use decode::Decoder;
-pub use encode::encode;
+pub use encode::{encode, encode_without_base};
 pub use format::size_max;
-pub use upload::{LIST_BYTES_MAX, Upload, encode_upload, list_chunks};
+pub use link::Link;
+pub use upload::{LIST_BYTES_MAX, Upload, count_new_bytes, encode_upload, list_chunks};
 
 #[cfg(test)]
 mod tests;

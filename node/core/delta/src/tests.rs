@@ -2,7 +2,9 @@ use std::io::{self, Cursor, Read};
 
 use shoal_tests_mutate::{Dice, mutations};
 
-use crate::{Decoder, Upload, encode, encode_upload, list_chunks, size_max};
+use crate::{
+    Decoder, Upload, count_new_bytes, encode, encode_upload, encode_without_base, list_chunks, size_max,
+};
 
 type Files = Vec<(String, Vec<u8>)>;
 
@@ -48,6 +50,30 @@ fn receive(base: Option<&[u8]>, delta: &[u8], size_max: usize) -> io::Result<Vec
     let mut out = Vec::new();
     Upload::new(base.map(Cursor::new), delta, size_max as u64)?.read_to_end(&mut out)?;
     Ok(out)
+}
+
+#[test]
+fn a_delta_without_a_base_only_compresses() {
+    for (bytes, length_max) in [
+        (vec![7; 500_000], 500),
+        (noise(&mut Dice::new(1), 500_000), 500_500),
+    ] {
+        let mut delta = Vec::new();
+        encode_without_base(&bytes[..], &mut delta).unwrap();
+        assert!(decode(&[], &delta, bytes.len()).unwrap() == bytes);
+        assert!(delta.len() < length_max, "{} bytes", delta.len());
+    }
+}
+
+#[test]
+fn new_bytes_are_counted_before_compression() {
+    let mut files = vec![("old".into(), noise(&mut Dice::new(1), 50_000))];
+    let list = list_chunks(&archive(&files, 1)[..]).unwrap();
+    files.push(("new".into(), vec![7; 10_240]));
+    assert_eq!(
+        count_new_bytes(&list, &archive(&files, 1)[..]).unwrap(),
+        512 + 10_240
+    );
 }
 
 #[test]

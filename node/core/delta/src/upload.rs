@@ -12,6 +12,7 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 
 use sha2::{Digest, Sha256};
 
+use crate::chunks::Chunks;
 use crate::decode::{Runs, invalid};
 use crate::encode::{CHUNKS_MAX, Offsets, compressor, each_chunk, write_runs};
 use crate::format::{Run, WINDOW_LOG};
@@ -41,6 +42,17 @@ pub fn encode_upload(list: &[u8], archive: impl Read, delta: impl Write) -> io::
     Run::default().write(&mut out)?;
     out.write_all(&archive.1.finalize())?;
     out.finish()?.flush()
+}
+
+/// Counts the bytes of `archive` that the base lacks, before compression.
+pub fn count_new_bytes(list: &[u8], archive: impl Read) -> io::Result<u64> {
+    let (offsets, mut chunks, mut count) = (offsets(list)?, Chunks::new(archive), 0);
+    while let Some(chunk) = chunks.next()? {
+        if offsets.find(chunk).is_none() {
+            count += chunk.len() as u64;
+        }
+    }
+    Ok(count)
 }
 
 fn offsets(list: &[u8]) -> io::Result<Offsets> {

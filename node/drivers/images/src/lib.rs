@@ -54,7 +54,7 @@ pub use images::{Images, Origin};
 pub use layer_transfer::IncomingLayer;
 pub use manifests::{Attestation, Listed, ListedKind};
 pub use origin::TagInfo;
-pub use peers::{Ask, Brought, Exchange, Meeting, Offer, Piece, Pieces, Pin, Transport};
+pub use peers::{Ask, Brought, Encoding, Exchange, Meeting, Offer, Piece, Pieces, Pin, Transport};
 pub use provenance::Provenance;
 pub use repository::Repository;
 pub use sealed::{Held, Sealed};

@@ -61,6 +61,40 @@ fn an_edit_travels_without_its_layer() {
     }
 }
 
+/// Deploys a layer that compresses to a half, at 20 Mbit/s. Returns the percentage of it that the second host received.
+fn deploy_over_a_slow_link(c: &Cluster) -> u64 {
+    let (builder, worker) = (&c.hosts[0], &c.hosts[1]);
+    write_noise(c, "noise", 2 * SIZE);
+    let path = builder.dir().join("context/noise");
+    let digits = fs::read(&path).unwrap().into_iter().map(|byte| byte & 15);
+    fs::write(&path, Vec::from_iter(digits)).unwrap();
+    build(builder, Door::Buildx, &[], STEPS);
+    let limit = "qdisc add dev eth0 root tbf rate 20mbit burst 64k latency 50ms";
+    run_ok(builder.command("tc").args(words(limit)));
+    let before = traffic(worker).0;
+    global(c, 0, "web", LOCAL, &words(QUICK));
+    await_all(c, "web", &id(builder, LOCAL));
+    (traffic(worker).0 - before) * 100 / (2 * SIZE)
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_first_layer_is_compressed_on_a_slow_link() {
+    let c = Cluster::form(1, 1);
+    restrict_workers(&c);
+    let percent = deploy_over_a_slow_link(&c);
+    assert!(percent < 80, "{percent} %");
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn mixed_builds_exchange_a_first_layer_on_a_slow_link() {
+    for builds in [[earlier(), None], [None, earlier()]] {
+        let percent = deploy_over_a_slow_link(&Cluster::form_of_builds(&builds));
+        assert!(percent < 130, "{percent} %");
+    }
+}
+
 #[test]
 #[ignore = "needs the programs of an earlier build"]
 fn mixed_builds_exchange_deltas_if_both_know_them() {

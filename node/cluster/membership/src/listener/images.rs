@@ -142,7 +142,8 @@ impl Images for Service {
 
     async fn read_delta(&self, request: Request<ReadDeltaRequest>) -> Result<Response<BlobPieces>, Status> {
         // A delta also reveals parts of its base.
-        for blob in [&request.get_ref().digest, &request.get_ref().base] {
+        let base = Some(&request.get_ref().base).filter(|base| !base.is_empty());
+        for blob in base.into_iter().chain([&request.get_ref().digest]) {
             self.authorize(request.extensions(), ImageAccess::Blob(blob))
                 .await?;
         }

@@ -14,6 +14,7 @@ use crate::images::{Images, Origin};
 use crate::install::{Fetch, Incoming, Report};
 use crate::layer_transfer::IncomingLayer;
 use crate::peers::delta::{self, Base, Bases};
+use crate::peers::link::LinkMeter;
 use crate::peers::offer::Asked;
 use crate::peers::take::{small, take};
 use crate::peers::{Offer, Transport};
@@ -36,6 +37,7 @@ pub(super) async fn copy(
         transport: transport.clone(),
         nodes,
         bases: Bases::new(),
+        meter: LinkMeter::default(),
     };
     let config = Descriptor::new("", offer.image_id.clone(), offer.config_size);
     let raw = from.document(&mut lease, &config, CONFIG_MAX).await?;
@@ -114,11 +116,13 @@ impl Images {
         transport: Arc<dyn Transport>,
         node: &str,
     ) -> Result<Sealed> {
+        let is_uncompressed = layer.blob.digest == layer.diff_id;
         let from = Holders {
             images: self.clone(),
             transport,
             nodes: vec![node.to_owned()],
-            bases: Bases::new(),
+            bases: Bases::from_iter(is_uncompressed.then(|| (layer.diff_id.clone(), Vec::new()))),
+            meter: LinkMeter::default(),
         };
         self.install_layer(layer, from).await
     }
@@ -175,6 +179,7 @@ struct Holders {
     transport: Arc<dyn Transport>,
     nodes: Vec<String>,
     bases: Bases,
+    meter: LinkMeter,
 }
 
 impl Holders {
@@ -182,6 +187,25 @@ impl Holders {
     fn nodes(&self, blob: &Descriptor) -> Vec<&str> {
         let key = format!("{} {}", blob.digest, self.transport.me());
         ranked(&key, self.nodes.iter().map(String::as_str))
+    }
+
+    /// Continues a layer from one node. An uncompressed one is compressed once the link has proved slow.
+    async fn take(
+        &self,
+        node: &str,
+        layer: &Descriptor,
+        mut writer: BlobWriter,
+    ) -> Result<(BlobWriter, Result<()>)> {
+        let (images, transport) = (&self.images, self.transport.as_ref());
+        let meter = self.bases.contains_key(&layer.digest).then_some(&self.meter);
+        let compresses = || meter.is_some_and(LinkMeter::is_slow);
+        if !compresses() {
+            writer = match take(images, transport, node, layer, None, meter, writer).await? {
+                (begun, Err(_)) if compresses() => begun,
+                ended => return Ok(ended),
+            };
+        }
+        delta::take_compressed(images, transport, node, layer, writer).await
     }
 
     /// A small one, kept and pinned.
@@ -240,7 +264,7 @@ impl Fetch for Holders {
         let mut writer = fresh().await?;
         let mut last = Error::NotFound(format!("no node has blob {}", layer.digest));
         for node in nodes {
-            let (back, outcome) = take(&self.images, transport, node, layer, None, writer).await?;
+            let (back, outcome) = self.take(node, layer, writer).await?;
             let error = match outcome {
                 Ok(()) => {
                     let promised = layer.clone();

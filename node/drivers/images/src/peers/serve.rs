@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::peers::offer::Asked;
-use crate::peers::{Ask, Exchange, Meeting, Offer, Piece};
+use crate::peers::{Ask, Encoding, Exchange, Meeting, Offer, Piece};
 
 /// Bytes of one piece.
 const PIECE: usize = 256 * 1024;
@@ -87,8 +87,10 @@ impl Exchange {
     }
 
     async fn send(&self, ask: Ask, to: &mpsc::Sender<Result<Piece>>) -> Result<()> {
-        if let Some(base) = &ask.base {
-            return self.send_delta(&ask.digest, base, to).await;
+        match &ask.encoding {
+            Encoding::Plain => {}
+            Encoding::Compressed => return self.send_compressed(&ask.digest, ask.offset, to).await,
+            Encoding::Delta(base) => return self.send_delta(&ask.digest, base, to).await,
         }
         let store = &self.images.store;
         let mut lease = Lease::reading(store);

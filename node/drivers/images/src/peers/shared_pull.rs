@@ -183,7 +183,8 @@ impl SharedPull {
             };
             let pull = Some((&joined.manifest, joined.pull.as_ref()));
             let before = begun.size();
-            let (back, outcome) = take(images, self.transport.as_ref(), &node, layer, pull, begun).await?;
+            let (back, outcome) =
+                take(images, self.transport.as_ref(), &node, layer, pull, None, begun).await?;
             let gave = back.size() > before;
             givers += usize::from(gave);
             let outcome = match outcome {

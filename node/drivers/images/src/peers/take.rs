@@ -10,7 +10,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::images::Images;
 use crate::peers::exchange::Pull;
-use crate::peers::{Ask, Piece, Pieces, Transport};
+use crate::peers::link::LinkMeter;
+use crate::peers::{Ask, Encoding, Piece, Pieces, Transport};
 use crate::pull::download::{ChunkSender, chunk_channel, write};
 
 /// Another node has so long to begin, if the registry can serve the blob instead.
@@ -21,13 +22,14 @@ pub(super) const STALL: Duration = Duration::from_secs(10);
 pub(super) const PIECES: usize = 16;
 pub(super) const BYTES: usize = 1 << 20;
 
-/// Goes on where the last try stopped. Fails outright only if the disk does.
+/// Goes on where the last try stopped. Fails outright only if the disk does. With a `meter` it stops on a slow link.
 pub(super) async fn take(
     images: &Images,
     transport: &dyn Transport,
     node: &str,
     blob: &Descriptor,
     pull: Option<(&Digest, &Pull)>,
+    meter: Option<&LinkMeter>,
     writer: BlobWriter,
 ) -> Result<(BlobWriter, Result<()>)> {
     let from = writer.size();
@@ -35,11 +37,12 @@ pub(super) async fn take(
         digest: blob.digest.clone(),
         offset: from,
         manifest: pull.map(|(manifest, _)| manifest.clone()),
-        base: None,
+        encoding: Encoding::Plain,
     };
-    let pieces = match open(transport, node, ask).await {
-        Ok(pieces) => pieces,
-        Err(error) => return Ok((writer, Err(error))),
+    let pieces = match (open(transport, node, ask).await, meter) {
+        (Ok(pieces), Some(meter)) => meter.until_slow(pieces, blob.size.saturating_sub(from)),
+        (Ok(pieces), None) => pieces,
+        (Err(error), _) => return Ok((writer, Err(error))),
     };
     let (send, receive) = chunk_channel(PIECES, BYTES);
     let writing = images.blocking(move |_| write(writer, from, receive));
@@ -65,7 +68,7 @@ pub(super) async fn small(
         digest: blob.digest.clone(),
         offset: 0,
         manifest: None,
-        base: None,
+        encoding: Encoding::Plain,
     };
     let pieces = open(transport, node, ask).await?;
     let (send, mut receive) = chunk_channel(PIECES, BYTES);
@@ -93,13 +96,16 @@ async fn open(transport: &dyn Transport, node: &str, ask: Ask) -> Result<Pieces>
     let limit = if ask.manifest.is_some() { OPEN } else { STALL };
     match timeout(limit, transport.read(node, ask)).await {
         Ok(opened) => opened,
-        Err(_) => {
-            transport.shun(node);
-            Err(Error::Unreachable(format!(
-                "node {node} did not respond to the request for blob {digest} within {limit:?}"
-            )))
-        }
+        Err(_) => Err(give_up(transport, node, &digest, limit)),
     }
+}
+
+/// Avoids a node that has not responded, and returns the error.
+pub(super) fn give_up(transport: &dyn Transport, node: &str, digest: &Digest, limit: Duration) -> Error {
+    transport.shun(node);
+    Error::Unreachable(format!(
+        "node {node} did not respond to the request for blob {digest} within {limit:?}"
+    ))
 }
 
 /// Passes on what comes; ends well only with exactly the bytes that were promised.

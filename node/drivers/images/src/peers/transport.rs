@@ -55,8 +55,16 @@ pub struct Ask {
     pub offset: u64,
     /// Wait for the blob as long as the node fetches the image with this manifest.
     pub manifest: Option<Digest>,
-    /// Instead, the delta that makes all of the blob from this one.
-    pub base: Option<Digest>,
+    pub encoding: Encoding,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Encoding {
+    Plain,
+    /// A delta without a base.
+    Compressed,
+    /// The delta that makes all of the blob from this one.
+    Delta(Digest),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

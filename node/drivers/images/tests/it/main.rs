@@ -2,6 +2,7 @@
 
 mod archives;
 mod bombs;
+mod compression;
 mod connections;
 mod crashes;
 mod deltas;

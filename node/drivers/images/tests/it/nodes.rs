@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::StreamExt;
 use futures_util::{FutureExt, stream};
 use shoal_node_drivers_images::{
-    Ask, Brought, Digest, Error, Exchange, Images, Meeting, Offer, Piece, Pieces, RegistryConfig, Result,
-    Sink, Transport,
+    Ask, Brought, Digest, Encoding, Error, Exchange, Images, Meeting, Offer, Piece, Pieces, RegistryConfig,
+    Result, Sink, Transport,
 };
 
 use crate::registry::{Layer, Registry};
@@ -36,6 +36,8 @@ pub enum Bad {
 pub struct Net {
     pub nodes: Mutex<BTreeMap<String, Arc<Exchange>>>,
     pub bad: Mutex<HashMap<String, Bad>>,
+    /// The time that each piece takes.
+    pub delay: Mutex<Duration>,
     /// Who was asked for what.
     pub asks: Mutex<Vec<(String, Ask)>>,
     /// Bytes that nodes gave, and signs of life.
@@ -175,11 +177,15 @@ impl Transport for Side {
             if bad == Some(Bad::Silent) {
                 std::future::pending::<()>().await;
             }
-            if bad == Some(Bad::Older) && ask.base.is_some() {
+            if bad == Some(Bad::Older) && ask.encoding != Encoding::Plain {
                 return Err(Error::Unreachable("unimplemented".into()));
             }
             let pieces = self.net.exchange(node).read(ask);
-            let pieces = stream::unfold(pieces, |mut pieces| async {
+            let delay = *self.net.delay.lock().expect("lock");
+            let pieces = stream::unfold(pieces, move |mut pieces| async move {
+                if !delay.is_zero() {
+                    tokio::time::sleep(delay).await;
+                }
                 pieces.recv().await.map(|piece| (piece, pieces))
             });
             let mut left = match bad {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use shoal_node_drivers_images::{Ask, Brought, Error, Piece, Sink, Transport};
+use shoal_node_drivers_images::{Ask, Brought, Encoding, Error, Piece, Sink, Transport};
 
 use crate::nodes::{Bad, Net, Node, blobs_asked, layers, noise};
 use crate::registry::{DOCKER, INDEX, OCI, Registry};
@@ -259,7 +259,7 @@ async fn a_blob_that_is_read_is_kept_until_it_is_read() {
         digest: offer.layers[0].digest.clone(),
         offset: 0,
         manifest: None,
-        base: None,
+        encoding: Encoding::Plain,
     };
     let mut pieces = a.exchange.read(ask.clone());
     let mut got = Vec::new();

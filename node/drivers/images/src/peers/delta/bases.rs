@@ -16,7 +16,7 @@ pub(in crate::peers) struct Base {
     pub image: Digest,
 }
 
-/// By the digest of the new blob, best first.
+/// By the digest of the new blob, best first. Every uncompressed blob has an entry.
 pub(in crate::peers) type Bases = HashMap<Digest, Vec<Base>>;
 
 impl Images {

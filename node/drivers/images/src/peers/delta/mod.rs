@@ -5,7 +5,7 @@ mod receive;
 mod send;
 
 pub(super) use bases::{Base, Bases};
-pub(super) use receive::{apply, request};
+pub(super) use receive::{apply, request, take_compressed};
 
 use std::fs::File;
 

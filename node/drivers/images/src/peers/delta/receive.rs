@@ -1,7 +1,7 @@
 //! Requests a delta and makes the blob from it.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, Write};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use super::{Base, open_blob};
 use crate::images::Images;
-use crate::peers::take::{BYTES, PIECES, STALL, receive_up_to};
-use crate::peers::{Ask, Pieces, Transport};
+use crate::peers::take::{BYTES, PIECES, STALL, give_up, receive_up_to, take};
+use crate::peers::{Ask, Encoding, Pieces, Transport};
 use crate::pull::download::{Chunks, chunk_channel};
 
 /// Nodes that are asked for each base.
@@ -64,9 +64,9 @@ async fn begin(transport: &dyn Transport, node: &str, blob: &Descriptor, base: &
         digest: blob.digest.clone(),
         offset: 0,
         manifest: None,
-        base: Some(base.blob.clone()),
+        encoding: Encoding::Delta(base.blob.clone()),
     };
-    let mut pieces = match transport.read(node, ask.clone()).await {
+    let pieces = match transport.read(node, ask.clone()).await {
         // A restricted node may name only blobs that were offered to it recently.
         Err(Error::Unauthorized(_)) => {
             transport.resolve(node, base.image.as_str()).await?;
@@ -74,6 +74,11 @@ async fn begin(transport: &dyn Transport, node: &str, blob: &Descriptor, base: &
         }
         pieces => pieces?,
     };
+    begun(pieces).await
+}
+
+/// Waits for the first piece, since a refusal may come in its place.
+async fn begun(mut pieces: Pieces) -> Result<Pieces> {
     let first = pieces.try_next().await?;
     Ok(stream::iter(first.map(Ok)).chain(pieces).boxed())
 }
@@ -83,39 +88,88 @@ pub(in crate::peers) async fn apply(
     images: &Images,
     delta: Delta<'_>,
     blob: &Descriptor,
-    mut writer: BlobWriter,
+    writer: BlobWriter,
 ) -> Result<()> {
     let Delta { node, base, pieces } = delta;
+    let (writer, received) = decode(images, node, base, pieces, blob, writer).await?;
+    let (received, promised) = (received?, blob.clone());
+    images
+        .blocking(move |store| writer.store(store, Some(&promised)))
+        .await?;
+    tracing::info!(node, layer = %blob.digest, size = blob.size, received, "received a layer as a delta");
+    Ok(())
+}
+
+/// Like `take`, but compressed if the node's release can do that.
+pub(in crate::peers) async fn take_compressed(
+    images: &Images,
+    transport: &dyn Transport,
+    node: &str,
+    blob: &Descriptor,
+    writer: BlobWriter,
+) -> Result<(BlobWriter, Result<()>)> {
+    let offset = writer.size();
+    let ask = Ask {
+        digest: blob.digest.clone(),
+        offset,
+        manifest: None,
+        encoding: Encoding::Compressed,
+    };
+    let pieces = match timeout(STALL, async { begun(transport.read(node, ask).await?).await }).await {
+        Ok(Ok(pieces)) => pieces,
+        Ok(Err(error)) => {
+            tracing::debug!(node, %error, "could not request a compressed layer");
+            return take(images, transport, node, blob, None, None, writer).await;
+        }
+        Err(_) => return Ok((writer, Err(give_up(transport, node, &blob.digest, STALL)))),
+    };
+    let (writer, received) = decode(images, node, io::empty(), pieces, blob, writer).await?;
+    let outcome = received.map(|received| {
+        tracing::info!(node, layer = %blob.digest, size = blob.size, offset, received, "received a layer compressed");
+    });
+    Ok((writer, outcome))
+}
+
+/// Writes the rest of the blob, and returns the delta's length. Fails outright only if the disk does.
+async fn decode(
+    images: &Images,
+    node: &str,
+    base: impl Read + Seek + Send + 'static,
+    pieces: Pieces,
+    blob: &Descriptor,
+    mut writer: BlobWriter,
+) -> Result<(BlobWriter, Result<u64>)> {
     let (send, chunks) = chunk_channel(PIECES, BYTES);
-    let promised = blob.clone();
-    let writing = images.blocking(move |store| {
-        let damaged = |e| {
-            Error::Corrupt(format!(
-                "could not make blob {} from a delta: {e}",
-                promised.digest
-            ))
-        };
+    let left = blob.size.saturating_sub(writer.size());
+    let writing = images.blocking(move |_| {
         let mut delta = ChunkReader {
             chunks,
             current: Bytes::new(),
             count: 0,
         };
-        let mut archive = Decoder::new(base, &mut delta, promised.size).map_err(damaged)?;
-        let mut buffer = vec![0; BUFFER];
-        while let count @ 1.. = archive.read(&mut buffer).map_err(damaged)? {
-            let written = writer.write_all(&buffer[..count]);
-            written.map_err(|e| Error::storage("write", writer.path(), e))?;
-        }
-        drop(archive);
-        writer.store(store, Some(&promised)).map(|_| delta.count)
+        let decoded = match Decoder::new(base, &mut delta, left) {
+            Ok(archive) => write_all(archive, &mut writer)?,
+            Err(error) => Err(error),
+        };
+        Ok((writer, decoded.map(|()| delta.count as u64)))
     });
-    let receiving = receive_up_to(node, &blob.digest, size_max(blob.size), pieces, None, send);
-    match tokio::join!(writing, receiving) {
-        (Ok(received), _) => {
-            tracing::info!(node, layer = %blob.digest, size = blob.size, received, "received a layer as a delta");
-            Ok(())
-        }
-        (Err(Error::Corrupt(_)), Err(error)) | (Err(error), _) => Err(error),
+    let receiving = receive_up_to(node, &blob.digest, size_max(left), pieces, None, send);
+    let (written, received) = tokio::join!(writing, receiving);
+    let (writer, decoded) = written?;
+    let damaged = |e| Error::Corrupt(format!("could not make blob {} from a delta: {e}", blob.digest));
+    // A transfer that fails also truncates the delta.
+    Ok((writer, decoded.or_else(|e| received.and(Err(damaged(e))))))
+}
+
+/// The outer error is the disk's, and the inner one the archive's.
+fn write_all(mut archive: impl Read, writer: &mut BlobWriter) -> Result<io::Result<()>> {
+    let mut buffer = vec![0; BUFFER];
+    loop {
+        let written = match archive.read(&mut buffer) {
+            Ok(count @ 1..) => writer.write_all(&buffer[..count]),
+            end => return Ok(end.map(drop)),
+        };
+        written.map_err(|e| Error::storage("write", writer.path(), e))?;
     }
 }
 

@@ -1,0 +1,51 @@
+//! Decides whether layers arrive sooner if they are compressed.
+
+use std::time::Duration;
+
+/// A shorter wait may be chance.
+const WAIT_MIN: Duration = Duration::from_millis(200);
+/// Bytes a second. One CPU does not compress much faster.
+const RATE_MAX: f64 = 200e6;
+
+/// The receiver's measurements of uncompressed transfers. Only it can tell a slow link from its own slow disk.
+#[derive(Debug, Default)]
+pub struct Link {
+    bytes: u64,
+    waited: Duration,
+    worked: Duration,
+}
+
+impl Link {
+    /// Adds a piece, with the time spent waiting for it and the time spent on the piece before.
+    pub fn add(&mut self, bytes: u64, waited: Duration, worked: Duration) {
+        self.bytes += bytes;
+        self.waited += waited;
+        self.worked += worked;
+    }
+
+    pub fn is_slow(&self) -> bool {
+        let rate = self.bytes as f64 / (self.waited + self.worked).as_secs_f64();
+        self.waited >= WAIT_MIN && self.waited > self.worked && rate < RATE_MAX
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_is_slow_only_if_it_limits_the_transfer() {
+        for (case, megabytes, waited, worked, is_slow) in [
+            ("nothing yet", 0, 0, 0, false),
+            ("100 Mbit/s", 3, 230, 10, true),
+            ("1 Gbit/s", 36, 210, 90, true),
+            ("10 Gbit/s", 1000, 800, 200, false),
+            ("a slow disk", 100, 300, 2000, false),
+            ("one pause", 1, 150, 1, false),
+        ] {
+            let (mut link, time) = (Link::default(), Duration::from_millis);
+            link.add(megabytes * 1_000_000, time(waited), time(worked));
+            assert_eq!(link.is_slow(), is_slow, "{case}");
+        }
+    }
+}
