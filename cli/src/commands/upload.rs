@@ -7,7 +7,7 @@ use futures_util::{TryStreamExt, stream};
 use shoal_api_client::Body;
 use shoal_cli_platform::file::attributes;
 use shoal_cli_platform::path::with_slashes;
-use shoal_node_core_delta::{LIST_BYTES_MAX, encode_upload};
+use shoal_node_core_delta::{LIST_BYTES_MAX, count_new_bytes, encode_upload};
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Read, Write};
@@ -109,18 +109,30 @@ pub async fn chunk_list(s: &Session, path: &str) -> Option<Vec<u8>> {
     Some(list)
 }
 
-/// One thread reads the files while another hashes and compresses them.
+/// Counts the archive's bytes that are not in the node's `list`, before compression.
+pub fn new_bytes(list: &[u8], fill: impl FnOnce(&mut Archive) -> Result<()> + Send) -> Result<u64> {
+    read_packed(fill, |tar| count_new_bytes(list, tar))
+}
+
 fn pack_delta(
     out: impl Write,
     list: &[u8],
     fill: impl FnOnce(&mut Archive) -> Result<()> + Send,
 ) -> Result<()> {
+    read_packed(fill, |tar| encode_upload(list, tar, out))
+}
+
+/// One thread reads the files while another consumes their archive.
+fn read_packed<T>(
+    fill: impl FnOnce(&mut Archive) -> Result<()> + Send,
+    consume: impl FnOnce(&mut dyn Read) -> io::Result<T>,
+) -> Result<T> {
     let (tar, pipe) = io::pipe()?;
     std::thread::scope(|scope| {
         let packer = scope.spawn(|| Archive::write(&mut BufWriter::with_capacity(CHUNK_BYTES, pipe), fill));
         let mut outcome = Outcome(Some(packer), Ok(()));
-        let encoded = encode_upload(list, tar.chain(&mut outcome), out);
-        outcome.1.and(encoded.map_err(Into::into))
+        let consumed = consume(&mut tar.chain(&mut outcome));
+        outcome.1.and(consumed.map_err(Into::into))
     })
 }
 

@@ -75,6 +75,10 @@ impl Run {
         }
     }
 
+    pub fn note(&mut self, line: &str) {
+        self.screen.note(line);
+    }
+
     pub(super) fn draw(&mut self) {
         self.screen.draw(&self.steps, self.began.elapsed());
     }

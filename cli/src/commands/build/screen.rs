@@ -3,7 +3,10 @@
 use super::steps::{Change, State, Steps, TAIL_LINES};
 use super::view::{self, Row};
 use crate::terminal::colour::Colour;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, stderr};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// In a wider terminal a step's time would stand too far from its name.
@@ -12,10 +15,30 @@ const WIDTH_MAX: usize = 120;
 pub struct Screen {
     mode: Mode,
     coloured: bool,
-    /// Rows that the next frame replaces.
-    drawn: usize,
+    board: Rc<RefCell<Board>>,
+    /// Distinguishes it from the builds that share its board.
+    name: Option<String>,
     /// The title and the plain lines so far, while the build may still come wholly from the cache.
     held: Option<Vec<String>>,
+}
+
+/// The redrawn rows at the end of the terminal, which concurrent builds share.
+#[derive(Default)]
+pub struct Board {
+    /// Rows that the next frame replaces.
+    drawn: usize,
+    /// By the screen's name.
+    panels: BTreeMap<Option<String>, Vec<String>>,
+}
+
+impl Board {
+    fn draw(&mut self, rows: &[String]) {
+        let up = "\x1b[A".repeat(std::mem::replace(&mut self.drawn, rows.len()));
+        let lines: String = rows.iter().map(|row| format!("{row}\x1b[K\n")).collect();
+        // Wrapping is off meanwhile: a row with wide characters must still take one line. One write keeps it from flickering.
+        let frame = format!("\x1b[?7l\r{up}{lines}\x1b[J\x1b[?7h");
+        eprint!("{frame}");
+    }
 }
 
 #[derive(PartialEq, Eq)]
@@ -37,7 +60,8 @@ impl Screen {
         Screen {
             coloured: mode == Mode::Terminal && variable("NO_COLOR").is_empty(),
             mode,
-            drawn: 0,
+            board: Rc::default(),
+            name: None,
             held: None,
         }
     }
@@ -48,18 +72,28 @@ impl Screen {
         Screen { held, ..self }
     }
 
+    /// Shares the terminal with other builds. In a log each line begins with `name`.
+    pub fn beside_others(self, board: &Rc<RefCell<Board>>, name: &str) -> Screen {
+        let (board, name) = (board.clone(), Some(name.to_owned()));
+        Screen { board, name, ..self }
+    }
+
     pub fn sending(&mut self, bytes: u64, now: Duration) {
         self.replace(&[view::sending(bytes, now)]);
     }
 
     pub fn draw(&mut self, steps: &Steps, now: Duration) {
-        let (width, height) = size();
+        let (width, mut height) = size();
+        if self.name.is_some() {
+            height = (height / self.board.borrow().panels.len().max(1)).saturating_sub(1);
+        }
         self.replace(&view::rows(steps, now, width, height));
     }
 
     pub fn tell(&mut self, steps: &Steps, change: &Change) {
-        if let Some(held) = self.held.take_if(|_| steps.has_work()) {
-            self.replace(&[]);
+        let has_heading = self.mode == Mode::Terminal && self.name.is_some();
+        if let Some(held) = self.held.take_if(|_| steps.has_work()).filter(|_| !has_heading) {
+            self.leave(&[]);
             held.iter().for_each(|line| eprintln!("{line}"));
         }
         if self.mode != Mode::Plain {
@@ -76,6 +110,7 @@ impl Screen {
                 }
             },
         };
+        let line = self.named(line);
         match &mut self.held {
             Some(held) => held.push(line),
             None => eprintln!("{line}"),
@@ -84,12 +119,14 @@ impl Screen {
 
     /// Leaves all steps on the screen, then the warnings and the output of a step that failed.
     pub fn end(&mut self, steps: &Steps, now: Duration) {
-        let height = if self.held.is_some() { 0 } else { usize::MAX };
-        self.replace(&view::rows(steps, now, size().0, height));
+        match self.held {
+            Some(_) => self.leave(&[]),
+            None => self.leave(&self.panel(&view::rows(steps, now, size().0, usize::MAX))),
+        }
         for warning in steps.warnings.iter().filter(|_| self.mode != Mode::Quiet) {
             eprintln!(
                 "{}",
-                self.painted(&Row(Colour::Yellow, format!("WARNING: {warning}")))
+                self.painted(&Row(Colour::Yellow, self.named(format!("WARNING: {warning}"))))
             );
         }
         let failed = steps
@@ -117,11 +154,39 @@ impl Screen {
         if self.mode != Mode::Terminal {
             return;
         }
-        let up = "\x1b[A".repeat(std::mem::replace(&mut self.drawn, rows.len()));
-        let lines: String = rows.iter().map(|row| self.painted(row) + "\x1b[K\n").collect();
-        // Wrapping is off meanwhile: a row with wide characters must still take one line. One write keeps it from flickering.
-        let frame = format!("\x1b[?7l\r{up}{lines}\x1b[J\x1b[?7h");
-        eprint!("{frame}");
+        let mut board = self.board.borrow_mut();
+        board.panels.insert(self.name.clone(), self.panel(rows));
+        let rows = board.panels.values().flatten().take(size().1);
+        let rows: Vec<String> = rows.cloned().collect();
+        board.draw(&rows);
+    }
+
+    /// Prints a line that later frames do not replace.
+    pub fn note(&mut self, line: &str) {
+        self.leave(&[]);
+        eprintln!("{line}");
+    }
+
+    /// Replaces the board with rows that stay. Other builds appear below them with their next frame.
+    fn leave(&self, rows: &[String]) {
+        if self.mode == Mode::Terminal {
+            let mut board = self.board.borrow_mut();
+            board.panels.remove(&self.name);
+            board.draw(rows);
+            board.drawn = 0;
+        }
+    }
+
+    fn panel(&self, rows: &[Row]) -> Vec<String> {
+        let heading = self.name.iter().map(|name| format!("Building {name}"));
+        heading.chain(rows.iter().map(|row| self.painted(row))).collect()
+    }
+
+    fn named(&self, line: String) -> String {
+        match &self.name {
+            Some(name) => format!("{name} | {line}"),
+            None => line,
+        }
     }
 
     fn painted(&self, Row(colour, text): &Row) -> String {

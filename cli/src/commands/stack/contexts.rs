@@ -11,6 +11,7 @@ use shoal_api_client::query;
 use shoal_api_types::build::StoredContext;
 use shoal_cli_platform::path::with_slashes;
 use std::collections::BTreeMap;
+use tokio::sync::Mutex;
 
 pub struct Contexts<'a> {
     s: &'a Session,
@@ -18,8 +19,8 @@ pub struct Contexts<'a> {
     stack: String,
     /// A deployer's builds are confined to the stack.
     pub scope: Option<&'a str>,
-    /// By name; `None` if the node did not keep it.
-    digests: BTreeMap<String, Option<String>>,
+    /// By name; `None` if the node did not keep it. Locked during an upload: they share one link, and each holds an index in memory.
+    digests: Mutex<BTreeMap<String, Option<String>>>,
 }
 
 impl<'a> Contexts<'a> {
@@ -29,12 +30,12 @@ impl<'a> Contexts<'a> {
             project,
             stack: stack.into(),
             scope,
-            digests: BTreeMap::new(),
+            digests: Mutex::default(),
         }
     }
 
     /// The value of a build's parameter `context`. `None` if the build must send its context itself.
-    pub async fn upload(&mut self, context: &Context, run: &mut Run) -> Result<Option<String>> {
+    pub async fn upload(&self, context: &Context, run: &mut Run) -> Result<Option<String>> {
         let Some(folder) = context.folder() else {
             return Ok(None);
         };
@@ -44,7 +45,8 @@ impl<'a> Contexts<'a> {
         if let Some(list) = &folder.own_list {
             name += &format!(" with {}", shown(list).display());
         }
-        if !self.digests.contains_key(&name) {
+        let mut digests = self.digests.lock().await;
+        if !digests.contains_key(&name) {
             let pairs = [
                 ("context", name.as_str()),
                 ("stack", self.scope.unwrap_or_default()),
@@ -56,11 +58,13 @@ impl<'a> Contexts<'a> {
                 let stored = self.s.client.json::<StoredContext>(Method::POST, &path, body);
                 match run.sending(Some(upload), stored).await? {
                     Ok(stored) => digest = Some(stored.digest),
-                    Err(error) => eprintln!("note: sending the whole build context, because: {error}"),
+                    Err(error) => run.note(&format!(
+                        "note: sending the whole build context, because: {error}"
+                    )),
                 }
             }
-            self.digests.insert(name.clone(), digest);
+            digests.insert(name.clone(), digest);
         }
-        Ok((self.digests[&name].as_ref()).map(|digest| format!("{name}@{digest}")))
+        Ok((digests[&name].as_ref()).map(|digest| format!("{name}@{digest}")))
     }
 }

@@ -1,27 +1,24 @@
-//! Builds a stack's images on the connected node. Services name them by id, so a service restarts only if its image changed.
+//! Chooses a stack's exact images, and has them built first. Services name them by id, so a service restarts only if its image changed.
 
 use super::api;
+use super::builds::Builds;
 use super::contexts::Contexts;
 use super::local_images::LocalImages;
 use super::project::Project;
-use crate::commands::build::screen::Screen;
-use crate::commands::build::{Context, Run};
-use crate::commands::image::args::{auth, with_query};
+use crate::commands::image::args::auth;
 use crate::json::JsonExt;
 use crate::leaf::Session;
-use crate::parse::{on, pairs, text};
-use crate::settings;
-use anyhow::{Context as _, Result, bail, ensure};
+use crate::parse::{on, text};
+use anyhow::{Context as _, Result};
 use clap::ArgMatches;
 use http::Method;
-use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, Error, Target};
+use serde_json::Value as Json;
+use shoal_api_client::Body;
 use shoal_api_types::Timestamp;
 use shoal_api_types::stack_images::scoped_name;
 use shoal_api_types::swarm::ServiceExplanation;
-use shoal_node_core_compose::{Build, Service, Stack, images, selection};
+use shoal_node_core_compose::{Service, Stack, images, selection};
 use std::collections::BTreeMap;
-use std::process::Stdio;
 use std::time::Duration;
 
 /// For a request whose response only decides about a note.
@@ -40,47 +37,36 @@ pub async fn resolve(
     let local = &api::retry(async || LocalImages::open(s, is_admin).await).await?;
     // A deployer's builds are confined to the stack.
     let scope = (!is_admin).then_some(stack.name.as_str());
-    let mut contexts = Contexts::new(s, project, &stack.name, scope);
     let needed = stack
         .services
         .iter()
         .filter(|service| selection::needs_build(stack, service));
-    let needed: Vec<String> = needed.map(|service| service.key.clone()).collect();
-    for service in stack
-        .services
-        .iter_mut()
-        .filter(|service| needed.contains(&service.key))
-    {
-        let Some(build) = &service.build else { continue };
-        let quiet = on(m, "quiet");
-        service.exact_image = if on(m, "no-build") {
-            match refreshed(s, local, m, service).await? {
+    let needed: Vec<&Service> = needed.collect();
+    let mut images = BTreeMap::new();
+    if on(m, "no-build") {
+        for service in needed.iter().filter(|service| service.build.is_some()) {
+            let image = match refreshed(s, local, m, service).await? {
                 None => built_id(local, service.image(), scope).await?,
                 image => image,
-            }
-        } else if build.needs_compose && scope.is_some() {
-            bail!(
-                "services.{}.build needs `docker compose build`, which is for admins: remove the keys that the note names, or push the image and pass --no-build",
-                service.key
-            );
-        } else if dry_run && build.needs_compose {
-            eprintln!(
-                "note: services.{}.build: not built, so changed sources are not shown",
-                service.key
-            );
-            None
-        } else {
-            if !quiet && (build.needs_compose || dry_run) {
-                eprintln!("Building {}", service.key);
-            }
-            let id = match build.needs_compose {
-                true => build_by_compose(s, local, project, service, quiet).await,
-                false => build_directly(s, project, service, build, &mut contexts, dry_run, quiet).await,
             };
-            Some(id.with_context(|| {
-                format!("services.{}.build failed, and nothing was deployed", service.key)
-            })?)
+            images.insert(service.key.clone(), image);
+        }
+    } else {
+        let builds = Builds {
+            s,
+            local,
+            project,
+            contexts: Contexts::new(s, project, &stack.name, scope),
+            dry_run,
+            quiet: on(m, "quiet"),
         };
+        images = builds.run(&needed).await?;
+    }
+    for service in &mut stack.services {
+        let (Some(build), Some(image)) = (&service.build, images.remove(&service.key)) else {
+            continue;
+        };
+        service.exact_image = image;
         let names = build.tags.iter().map(String::as_str).chain([service.image()]);
         built.extend(names.map(|name| {
             (
@@ -212,115 +198,6 @@ async fn rebuilt(s: &Session, local: &LocalImages<'_>, service: &Service) -> Res
         service.key
     );
     Ok(None)
-}
-
-async fn build_directly(
-    s: &Session,
-    project: &Project,
-    service: &Service,
-    build: &Build,
-    contexts: &mut Contexts<'_>,
-    dry_run: bool,
-    quiet: bool,
-) -> Result<String> {
-    let context = if build.context.contains("://") || build.context.starts_with("git@") {
-        ensure!(
-            build.inline.is_none(),
-            "dockerfile_inline needs a directory as its context"
-        );
-        Context::open(&build.context, build.dockerfile.as_deref())?
-    } else {
-        let directory = project.directory.join(&build.context);
-        let file = build
-            .dockerfile
-            .as_ref()
-            .map(|name| directory.join(name).display().to_string());
-        Context::of_folder(
-            &directory.to_string_lossy(),
-            file.as_deref(),
-            build.inline.as_deref(),
-        )?
-    };
-    let proxies = settings::proxies(&s.client.target().to_string(), &build.args);
-    let args = json!(pairs(&[build.args.clone(), proxies].concat())).to_string();
-    let fixed = [
-        ("version", "2"),
-        ("dockerfile", context.dockerfile_name()),
-        ("remote", context.url()),
-        ("buildargs", &args),
-    ];
-    let tags = build
-        .tags
-        .iter()
-        .map(String::as_str)
-        .chain([service.image()])
-        .filter(|_| !dry_run);
-    let mut query = build.query.clone();
-    query.extend(
-        tags.map(|tag| ("t", tag))
-            .chain(fixed)
-            .chain(contexts.scope.map(|stack| ("stack", stack)))
-            .map(|(key, value)| (key.into(), value.into())),
-    );
-    let screen = Screen::new(None, quiet || dry_run);
-    let title = format!("Building {}", service.key);
-    let mut run = Run::new(screen.unless_cached(title)).for_service(&service.spec.name);
-    let file = build.dockerfile.as_deref();
-    if let Some((kept, rest)) = contexts
-        .upload(&context, &mut run)
-        .await?
-        .zip(context.only_dockerfile())
-    {
-        let path = with_query(
-            "/build",
-            &[query.clone(), vec![("context".into(), kept)]].concat(),
-        );
-        match run.complete(s, &path, rest, file).await {
-            // It was pruned meanwhile, or another checkout has replaced it.
-            Err(error) if error.downcast_ref().and_then(Error::status) == Some(404) => {}
-            built => return built,
-        }
-    }
-    run.complete(s, &with_query("/build", &query), context, file)
-        .await
-}
-
-async fn build_by_compose(
-    s: &Session,
-    local: &LocalImages<'_>,
-    project: &Project,
-    service: &Service,
-    quiet: bool,
-) -> Result<String> {
-    let shared = s
-        .client
-        .share()
-        .await
-        .context("could not create a socket for Compose")?;
-    let mut connection = vec!["--host".to_owned(), shared.host.clone()];
-    if let Target::Tcp { tls: Some(tls), .. } = s.client.target() {
-        connection.push(if tls.verify { "--tlsverify" } else { "--tls" }.into());
-        for (flag, file) in [
-            ("--tlscacert", &tls.ca),
-            ("--tlscert", &tls.cert),
-            ("--tlskey", &tls.key),
-        ] {
-            connection.extend(
-                file.iter()
-                    .flat_map(|file| [flag.into(), file.display().to_string()]),
-            );
-        }
-    }
-    let args = ["build", &format!("--quiet={quiet}"), "--", &service.key];
-    let status = project
-        .compose
-        .run(&connection, &args, || Stdio::from(std::io::stderr()))?
-        .status;
-    ensure!(status.success(), "`docker compose build` ended with {status}");
-    local
-        .id(service.image())
-        .await?
-        .context("`docker compose build` left no image on the node: select the default builder")
 }
 
 /// The image that was built or loaded on this node, or else the registry's.

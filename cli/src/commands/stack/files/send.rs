@@ -2,7 +2,7 @@
 
 use super::pack::Packer;
 use crate::commands::stack::api;
-use crate::commands::upload::{Upload, chunk_list};
+use crate::commands::upload::{Upload, chunk_list, new_bytes};
 use crate::leaf::Session;
 use crate::parse::on;
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -39,7 +39,14 @@ pub async fn send(s: &Session, m: &ArgMatches, stack: &str, outbox: &Outbox) -> 
     });
     let missing: Vec<Option<&Archive>> = asked.buffered(PARALLEL).try_collect().await?;
     let missing: Vec<&Archive> = missing.into_iter().flatten().collect();
-    confirm(m, &missing).await?;
+    if !on(m, "allow-large-files") && excess(&whole_sizes(&missing)).is_some() {
+        let mut sizes = Vec::new();
+        for &archive in &missing {
+            let size = size_to_send(s, stack, outbox, archive).await;
+            sizes.push((archive, size.with_context(|| failed(archive))?));
+        }
+        confirm(&sizes).await?;
+    }
     let uploads = stream::iter(missing).map(async |archive| {
         let sent = upload(s, stack, outbox, archive)
             .await
@@ -75,14 +82,29 @@ async fn replicate(s: &Session, stack: &str, archive: &Archive) -> Result<bool> 
     Ok(false)
 }
 
+async fn chunks_of_base(s: &Session, stack: &str, archive: &Archive) -> Option<Vec<u8>> {
+    let base = archive.earlier.as_deref().unwrap_or_default();
+    let pairs = [("stack", stack), ("digest", base)];
+    chunk_list(s, &query("/shoal/project-files/chunks", &pairs)).await
+}
+
+/// The bytes that the deployed version lacks, before compression. That reads the files once more.
+async fn size_to_send(s: &Session, stack: &str, outbox: &Outbox, archive: &Archive) -> Result<u64> {
+    let Some(list) = chunks_of_base(s, stack, archive)
+        .await
+        .filter(|list| !list.is_empty())
+    else {
+        return Ok(archive.packed.bytes);
+    };
+    let (packer, request) = (outbox.packer.clone(), archive.request.clone());
+    let new = tokio::task::spawn_blocking(move || new_bytes(&list, |tar| packer.write(&request, tar)));
+    Ok(new.await??.min(archive.packed.bytes))
+}
+
 /// Returns the bytes that were sent.
 async fn upload(s: &Session, stack: &str, outbox: &Outbox, archive: &Archive) -> Result<u64> {
     let base = archive.earlier.as_deref().unwrap_or_default();
-    let chunks = query(
-        "/shoal/project-files/chunks",
-        &[("stack", stack), ("digest", base)],
-    );
-    let mut list = chunk_list(s, &chunks).await;
+    let mut list = chunks_of_base(s, stack, archive).await;
     loop {
         let (packer, request) = (outbox.packer.clone(), archive.request.clone());
         let mut pairs = vec![("stack", stack), ("digest", &archive.packed.digest)];
@@ -119,10 +141,17 @@ fn size(bytes: u64) -> String {
     binary_size(bytes as f64)
 }
 
-/// Says how large the archives are, if a deploy asks before it sends them.
-fn excess(archives: &[&Archive]) -> Option<String> {
-    let total: u64 = archives.iter().map(|archive| archive.packed.bytes).sum();
-    let largest = archives.iter().max_by_key(|archive| archive.packed.bytes)?;
+fn whole_sizes<'a>(archives: &[&'a Archive]) -> Vec<(&'a Archive, u64)> {
+    archives
+        .iter()
+        .map(|&archive| (archive, archive.packed.bytes))
+        .collect()
+}
+
+/// Says how much would be sent, if a deploy asks before it sends that.
+fn excess(sizes: &[(&Archive, u64)]) -> Option<String> {
+    let total: u64 = sizes.iter().map(|(_, bytes)| bytes).sum();
+    let (largest, _) = sizes.iter().max_by_key(|(_, bytes)| bytes)?;
     (total > ASK_BYTES).then(|| {
         format!(
             "{}: {} has {}, and the deploy would send {} in all",
@@ -138,13 +167,15 @@ fn excess(archives: &[&Archive]) -> Option<String> {
 pub fn note_size(outbox: &Outbox) {
     let mut new = distinct(outbox);
     new.retain(|archive| !archive.is_deployed);
-    if let Some(fact) = excess(&new) {
-        eprintln!("note: {fact}: unless a node has the files, it asks first or needs --allow-large-files");
+    if let Some(fact) = excess(&whole_sizes(&new)) {
+        eprintln!(
+            "note: {fact}: unless a node has most of the files, it asks first or needs --allow-large-files"
+        );
     }
 }
 
-async fn confirm(m: &ArgMatches, archives: &[&Archive]) -> Result<()> {
-    let Some(fact) = excess(archives).filter(|_| !on(m, "allow-large-files")) else {
+async fn confirm(sizes: &[(&Archive, u64)]) -> Result<()> {
+    let Some(fact) = excess(sizes) else {
         return Ok(());
     };
     let refusal = anyhow!(

@@ -1,5 +1,6 @@
 //! `shoal stack` with a real Compose. The ignored tests are the part `stacks` of `tests/long`.
 
+mod builds;
 mod commands;
 mod data;
 mod deployer;

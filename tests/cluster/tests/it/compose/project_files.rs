@@ -93,14 +93,14 @@ fn checkout<'a>(project: &Project<'a>, release: &str) -> Project<'a> {
 }
 
 /// Makes `script` the `ssh` of [`over_ssh`].
-fn install_ssh(host: &Host, script: &str) {
+pub(super) fn install_ssh(host: &Host, script: &str) {
     let program = host.dir().join("ssh/ssh");
     fs::create_dir_all(program.parent().unwrap()).unwrap();
     fs::write(&program, format!("#!/bin/sh\n{script}\n")).unwrap();
     fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
 }
 
-fn dial_stdio(host: &Host) -> String {
+pub(super) fn dial_stdio(host: &Host) -> String {
     format!(
         "{} -H {} system dial-stdio",
         binary("shoal").display(),
@@ -152,7 +152,7 @@ fn install_openssh(host: &Host) {
 }
 
 /// Runs `shoal stack LINE` on a client without a network, and returns whether it succeeded and what it printed.
-fn over_ssh(project: &Project<'_>, line: &str) -> (bool, String) {
+pub(super) fn over_ssh(project: &Project<'_>, line: &str) -> (bool, String) {
     let path = format!(
         "{}/ssh:{}",
         project.host.dir().display(),

@@ -178,11 +178,9 @@ fn a_deploy_shows_only_the_builds_that_do_work() {
     let file = format!("services:{}", ["a", "b", "c"].map(service).concat());
     let p = Project::new(&c.hosts[0], "app", &file);
     std::fs::write(p.dir.join("page"), "one").unwrap();
-    p.expect(
-        DEPLOY,
-        0,
-        &["Building a", "Building c", "COPY page /page: cached"],
-    );
+    p.expect(DEPLOY, 0, &["Building a", "Building c"]);
+    p.edit("compose.yaml", "echo c", "echo changed");
+    p.expect(DEPLOY, 0, &["Building c", "COPY page /page: cached"]);
     assert_unchanged(&p);
 }
 
