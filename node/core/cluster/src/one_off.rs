@@ -21,7 +21,10 @@ pub fn token(service: &str) -> String {
 
 /// An earlier node would start the command without its client, and an earlier leader would never remove the service.
 pub fn check(state: &State, spec: &ServiceSpec) -> Result<(), String> {
-    let mut nodes = state.nodes().iter().filter(|_| is_one_off(spec));
+    if !is_one_off(spec) {
+        return Ok(());
+    }
+    let mut nodes = state.nodes().iter();
     match nodes.find(|node| node.description.feature_level() < FeatureLevel::V8) {
         Some(node) => Err(format!(
             "`stack run` needs a newer version of Shoal on every node: upgrade or remove {}",

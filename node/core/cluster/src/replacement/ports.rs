@@ -52,11 +52,10 @@ pub fn unchecked_ports(state: &State, spec: &ServiceSpec) -> Option<String> {
             .endpoint_spec
             .iter()
             .any(|endpoint| !endpoint.ports.is_empty());
-    let mut nodes = state
-        .nodes()
-        .iter()
-        .filter(|_| has_ports && ServiceOptions::of(&spec.labels).compose);
-    let old = nodes.find(|node| {
+    if !has_ports || !ServiceOptions::of(&spec.labels).compose {
+        return None;
+    }
+    let old = state.nodes().iter().find(|node| {
         node.is_schedulable()
             && node.description.feature_level() < FeatureLevel::V8
             && constraint::satisfies(node, &spec.task_template)
