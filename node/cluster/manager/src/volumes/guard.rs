@@ -16,6 +16,10 @@ const LISTED_MAX: usize = 10;
 
 /// Refuses a create, update or rollback to `spec` that lacks a confirmation.
 pub(crate) async fn check(manager: &Manager, spec: &ServiceSpec) -> Result<()> {
+    // The read below costs a round to the other managers, which waits for their disks.
+    if !Guard::applies(&manager.ledger.state(), spec) {
+        return Ok(());
+    }
     // A new leader may not have applied the whole log yet.
     let state = manager.ledger.current().await?;
     let guard = Guard::new(&state, crate::ids::now(), std::slice::from_ref(spec), &[]);

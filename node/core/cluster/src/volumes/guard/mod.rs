@@ -18,7 +18,7 @@ pub use servers::{Sharing, undeclared_sharing};
 use super::records;
 use super::survey::Reports;
 use shoal_api_types::swarm::VolumeFinding;
-use shoal_node_core_host::data::Location;
+use shoal_node_core_host::data::{Location, is_guarded};
 use shoal_node_core_host::project_files::of_mount;
 use shoal_raft_objects::{CopyState, FolderQuery, NodeId, ServiceSpec, Time, VolumeQuery};
 use shoal_raft_store::State;
@@ -53,6 +53,14 @@ enum Evidence {
 }
 
 impl<'a> Guard<'a> {
+    /// False for a new service that no state could make the guard refuse, so `state` need not be current. If it lacks a service
+    /// of this name that exists, the creation fails anyway.
+    pub fn applies(state: &State, spec: &ServiceSpec) -> bool {
+        is_guarded(&spec.labels)
+            || spec.task_template.mounts().next().is_some()
+            || state.service_named(&spec.name).is_some()
+    }
+
     /// `specs` are about to be written, after the removal of the services `pruned`.
     pub fn new(state: &'a State, wall: Time, specs: &'a [ServiceSpec], pruned: &[String]) -> Self {
         let mut risks = servers::risks(state, wall, specs, pruned);

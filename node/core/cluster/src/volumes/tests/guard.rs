@@ -72,6 +72,7 @@ impl World {
             .map(found)
             .collect();
         let refusals = guard.refusals(&[("n1".into(), report)].into());
+        assert!(refusals.is_empty() || Guard::applies(&self.state, &specs[0]));
         refusals.into_iter().map(|refusal| refusal.message).collect()
     }
 
@@ -84,6 +85,15 @@ impl World {
             "{phrase:?} in {refusal:?}"
         );
     }
+}
+
+#[test]
+fn only_a_new_plain_service_without_mounts_skips_the_guard() {
+    let world = running(service("db", STRICT, "a:/d"));
+    let applies = |name, labels, mounts| Guard::applies(&world.state, &service(name, labels, mounts));
+    assert!(!applies("web", "", ""));
+    assert!(applies("web", "", "a:/d") && applies("web", STRICT, "") && applies("s_web", "", ""));
+    assert!(applies("db", "", ""));
 }
 
 #[test]
