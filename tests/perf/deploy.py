@@ -11,7 +11,7 @@ from pathlib import Path
 
 from application import Application
 from labapi import STATE, Peer, Registry, now, sh
-from labcluster import SAMPLES, Cluster, node, wait
+from labcluster import FEW_SAMPLES, SAMPLES, Cluster, node, wait
 from laptop import SHARED_CONNECTION, Command, Laptop, Link, Server, new_laptop, root_of
 
 Add = Callable[[str, float], None]
@@ -19,7 +19,6 @@ Note = Callable[[str], None]
 
 SERVICE = "app_web"
 REPLICAS_PER_NODE = 2
-FIRST_DEPLOYS = min(3, SAMPLES)
 NODE_MBIT, SLOW_NODE_MBIT = 1000, 100
 # Large, because the limits of both engines' build caches follow the disk's size.
 DISK = "64G"
@@ -198,13 +197,13 @@ def add_all(add: Add, stage: str, figures: dict[str, float]) -> None:
 
 def deploy(cluster: Cluster, add: Add, _note: Note) -> Iterator[None]:
     """The times. A first deploy needs new nodes, and the samples of the later ones are spread over those clusters."""
-    for first in range(FIRST_DEPLOYS):
+    for first in range(FEW_SAMPLES):
         yield
         project = application(cluster, 200, 20_000)
         with new_deployment(cluster, project, NODE_MBIT) as deployment, deployment.laptop(distant=True) as laptop:
             add_all(add, "deploy", deployment.deploy(laptop))
             floor = Floor(deployment, laptop) if cluster.is_shoal() else None
-            for _ in range(first, SAMPLES, FIRST_DEPLOYS):
+            for _ in range(first, SAMPLES, FEW_SAMPLES):
                 deployment.edit()
                 add_all(add, "redeploy", deployment.deploy(laptop))
                 add("unchanged_ms", deployment.deploy_unchanged(laptop))

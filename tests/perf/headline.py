@@ -13,16 +13,16 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from labapi import HERE, Results, node_peer, now
-from labcluster import SAMPLES, node, wait
+from labcluster import FEW_SAMPLES, SAMPLES, node, wait
 
 # `mem50` needs the daemon that `idle` has restarted. Images come last: deleting them keeps the disk busy.
 HOST_STEPS = {
-    "idle": f"idle:{SAMPLES}",
+    "idle": f"idle:{FEW_SAMPLES}",
     "mem50": "g_mem:1",
     "containers": f"run:{SAMPLES},life:{SAMPLES},exec:{SAMPLES}",
     "network": f"g_net_c2c:{SAMPLES},g_net_dns:{SAMPLES}",
     "build": f"ten_steps:{SAMPLES}",
-    "logs": f"logs50:{SAMPLES}",
+    "logs": f"logs50:{FEW_SAMPLES}",
     "images": f"image:{SAMPLES}",
 }
 CLUSTER_STEPS = {"cluster-idle": "idle", "services": "create10", "update": "update", "worker": "worker", "leader": "elect"}

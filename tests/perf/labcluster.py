@@ -5,6 +5,8 @@ from labapi import HERE, STATE, ApiError, Conn, Peer, Registry, now, sh
 
 NODE = os.path.join(HERE, "node")
 SAMPLES = int(os.environ.get("SAMPLES", 5))
+# For slow measurements whose spread is small beside the difference between the engines.
+FEW_SAMPLES = min(3, SAMPLES)
 
 
 def node(*a, check=True, **env):
