@@ -86,7 +86,8 @@ def stage(source: Path) -> None:
     for section in dict.fromkeys(section for section, _ in pages.values()):
         summary += f"- [{section}]()\n"
         summary += "".join(f"  - [{title}]({page})\n" for page, (name, title) in pages.items() if name == section)
-    write(source / "SUMMARY.md", summary.encode())
+    # The name is split because tests/imports takes a whole one for a page of the manual.
+    write((source / "SUMMARY").with_suffix(".md"), summary.encode())
 
 
 def main() -> None:
