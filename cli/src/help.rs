@@ -1,7 +1,28 @@
 //! The overview of `shoal --help`, and the examples at the end of each main command's help.
 
+use crate::stand_in::is_docker;
 use clap::Command;
 use std::fmt::Write;
+
+/// The commands of docs/start/tutorial.md in its order. Each has a summary that fits the longer name.
+const FIRST_STEPS: [(&str, &str); 10] = [
+    (
+        "swarm up",
+        "Turn servers into a cluster over ssh, or add a server",
+    ),
+    ("node ls", "List the servers and their state"),
+    ("ingress enable", "Serve HTTPS on every server"),
+    ("backup target add", "Choose where backups go"),
+    (
+        "stack deploy",
+        "Build the Compose project in this directory and run it",
+    ),
+    ("stack logs", "Print its output from all servers"),
+    ("status", "Show what is wrong, and what to do about it"),
+    ("backup run", "Back up now"),
+    ("data ls", "List your data and its backups"),
+    ("data restore", "Bring data back from a backup"),
+];
 
 /// The commands of the overview, by topic.
 const TOPICS: [(&str, &str); 6] = [
@@ -137,6 +158,12 @@ pub fn with_overview(root: Command) -> Command {
     let styles = root.get_styles();
     let (header, literal) = (*styles.get_header(), *styles.get_literal());
     let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
+    if !is_docker() {
+        let _ = writeln!(template, "\n{header}Getting started:{header:#}");
+        for (path, summary) in FIRST_STEPS {
+            let _ = writeln!(template, "  {literal}{path:<19}{literal:#}{summary}");
+        }
+    }
     for (topic, names) in TOPICS {
         let _ = writeln!(template, "\n{header}{topic}:{header:#}");
         for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
@@ -169,6 +196,26 @@ mod tests {
         listed.sort_unstable();
         all.sort_unstable();
         assert_eq!(listed, all);
+    }
+
+    #[test]
+    fn the_overview_begins_with_the_commands_of_the_tutorial() {
+        let mut typed: Vec<(&str, &str)> = Vec::new();
+        for line in include_str!("../../docs/start/tutorial.md").lines() {
+            let Some(line) = line.strip_prefix("$ shoal ") else {
+                continue;
+            };
+            let step = FIRST_STEPS.iter().find(|(path, _)| line.starts_with(path));
+            if !typed.contains(step.expect(line)) {
+                typed.extend(step);
+            }
+        }
+        assert_eq!(typed, FIRST_STEPS);
+        let help = app::command().render_help().to_string();
+        assert!(
+            help.contains("<COMMAND>\n\nGetting started:\n  swarm up "),
+            "{help}"
+        );
     }
 
     #[test]

@@ -42,8 +42,7 @@ class Site:
         print(f"  {time.strftime('%X')} {step}", flush=True)
         place, _, command = step.partition(" ")
         if place == "laptop":
-            settings = (f"INTERNET={INTERNET}", f"LIBFAKETIME={LIBFAKETIME}", f"CLOCK_RATE={1 / SLOWDOWN}")
-            return self.laptop.run(shlex.join(["env", *settings, str(bare.HERE / "as-user"), str(self.laptop.tools), command])).passed
+            return self.laptop.run(as_user(self.laptop, command)).passed
         if place == "off" and command in self.nodes:
             self.nodes.pop(command).close()
             # A provider's router does not report that a server is off.
@@ -68,8 +67,14 @@ class Site:
             pipe.unlink()
 
 
-def start_internet(laptop: bare.Laptop, stack: ExitStack) -> bytes:
-    """Returns the CA of the registry and the S3 server."""
+def as_user(laptop: bare.Laptop, command: str) -> str:
+    """Returns the line that runs a command as the laptop's user."""
+    settings = (f"INTERNET={INTERNET}", f"LIBFAKETIME={LIBFAKETIME}", f"CLOCK_RATE={1 / SLOWDOWN}")
+    return shlex.join(["env", *settings, str(bare.HERE / "as-user"), str(laptop.tools), command])
+
+
+def start_internet(laptop: bare.Laptop, nodes: list[Machine], stack: ExitStack) -> None:
+    """Starts a registry and an S3 server that the nodes trust."""
     laptop.add_host("internet", INTERNET)
     folder = laptop.home / "internet"
     command = laptop.test_host("exec", "internet", *bare.CONTAINED, str(bare.HERE / "internet"), str(folder), INTERNET)
@@ -77,17 +82,17 @@ def start_internet(laptop: bare.Laptop, stack: ExitStack) -> bytes:
     if not servers.stdout or servers.stdout.readline() != b"ready\n":
         logs = "".join(log.read_text()[-1000:] for log in folder.glob("*.log"))
         raise MachineError(f"could not start the registry and the S3 server: {logs}")
-    return (folder / "ca.pem").read_bytes()
+    # It stands for a public CA, which the servers' image would have.
+    authority = base64.b64encode((folder / "ca.pem").read_bytes()).decode()
+    for node in nodes:
+        if not node.run(f"base64 -d <<<{authority} >>/etc/ssl/certs/ca-certificates.crt").passed:
+            raise MachineError(f"could not give {node.name} the CA")
 
 
 def run(files: Files) -> bool:
     with ExitStack() as stack:
         laptop, nodes = bare.start(files, stack, rented=True)
-        # It stands for a public CA, which the servers' image would have.
-        authority = base64.b64encode(start_internet(laptop, stack)).decode()
-        for node in nodes:
-            if not node.run(f"base64 -d <<<{authority} >>/etc/ssl/certs/ca-certificates.crt").passed:
-                raise MachineError(f"could not give {node.name} the CA")
+        start_internet(laptop, nodes, stack)
         site, passed = Site(laptop, {node.name: node for node in nodes}), True
         for step in STEPS:
             if not site.run(step):

@@ -20,7 +20,7 @@ enable_ingress() { shoal ingress enable --acme-directory https://127.0.0.1:1/unu
 
 add_target() {
   AWS_ACCESS_KEY_ID=test-access-key AWS_SECRET_ACCESS_KEY=test-secret-key \
-    shoal backup target add --key-file recovery.key offsite "s3:https://${INTERNET:?}:8443/backups/shop"
+    shoal backup target add --default --key-file ~/recovery.key offsite "s3:https://${INTERNET:?}:8443/backups/shop"
 }
 
 deploy_shop() {

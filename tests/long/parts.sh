@@ -181,13 +181,13 @@ part_certificates() {
   SHOAL_TEST_PEBBLE=$newer cargo_test tests/cluster --ignored suggested_window
 }
 
-# Recovers deploy/examples/shop from an S3 server after all nodes are lost, and runs backups against failing targets.
+# Recovers deploy/examples/shop from an S3 server after all nodes are lost, follows the tutorial, and runs backups against failing targets.
 # Needs micromamba.
 part_recovery() {
   install_from_conda seaweedfs weed
   use_postgres_image
   SHOAL_TEST_SEAWEEDFS=$tools/seaweedfs/bin/weed \
-    cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: backup_jobs:: only_its_approved_jobs
+    cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: tutorial:: backup_jobs:: only_its_approved_jobs
 }
 
 # Backs up, lists, restores and recovers the data of stacks, also with failing disks and killed daemons.

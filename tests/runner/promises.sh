@@ -11,7 +11,7 @@ promises=(
   'tests/cluster visitors_leave_a_node certificates::faults certificates_of_two_minutes when_the_leader_is_killed_during_the_order'
   'tests/sim long_random_runs plane::failover plane::remedies random_outages'
   # Data
-  'tests/cluster data:: points::databases backup_jobs::faults compose::recovery:: rootless_nodes::data sequences::long_'
+  'tests/cluster data:: points::databases backup_jobs::faults compose::recovery:: tutorial:: rootless_nodes::data sequences::long_'
   'tests/cluster postgres_in_a_project_folder compose::verbs:: an_interrupted_deploy_is_finished no_cut_stream_succeeds only_its_approved_jobs'
   'tests/sim plane::operators plane::moves plane::revisions'
   'node/drivers/archive clones_keep'

@@ -26,6 +26,7 @@ mod failover;
 mod failures;
 mod faults;
 mod fetch_ahead;
+mod first_service;
 mod foreground;
 mod form;
 mod guest;
