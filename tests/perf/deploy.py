@@ -4,6 +4,7 @@ Each node has a file system of its own, which is discarded whole: deleting 200,0
 the next sample.
 """
 import os
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
@@ -29,9 +30,9 @@ POLL_S = 0.1
 TIMEOUT_S = 900
 
 
-def application(cluster: Cluster, megabytes: int, files: int) -> Application:
+def application(cluster: Cluster, megabytes: int, files: int, folder: str = STATE) -> Application:
     divisor = 20 if os.environ.get("QUICK") else 1
-    return Application(Path(STATE), megabytes // divisor, files // divisor, REPLICAS_PER_NODE * len(cluster.names))
+    return Application(Path(folder), megabytes // divisor, files // divisor, REPLICAS_PER_NODE * len(cluster.names))
 
 
 def duration_ms(command: Callable[[], Command]) -> float:
@@ -231,11 +232,15 @@ def files(cluster: Cluster, add: Add, _note: Note) -> None:
     if not cluster.is_shoal():
         return
     cluster = cluster.first(1)
-    with new_deployment(cluster, application(cluster, 200, 200_000), NODE_MBIT) as deployment:
-        with deployment.laptop(distant=False) as laptop:
-            first = deployment.deploy(laptop)["client_peak_MiB"]
-            deployment.edit()
-            add("many_files_client_peak_MiB", max(first, deployment.deploy(laptop)["client_peak_MiB"]))
+    with (
+        # In memory, because deleting that many files from a disk can take over ten minutes.
+        tempfile.TemporaryDirectory(dir="/dev/shm") as folder,
+        new_deployment(cluster, application(cluster, 200, 200_000, folder), NODE_MBIT) as deployment,
+        deployment.laptop(distant=False) as laptop,
+    ):
+        first = deployment.deploy(laptop)["client_peak_MiB"]
+        deployment.edit()
+        add("many_files_client_peak_MiB", max(first, deployment.deploy(laptop)["client_peak_MiB"]))
 
 
 def deploy2g(cluster: Cluster, add: Add, _note: Note) -> None:
