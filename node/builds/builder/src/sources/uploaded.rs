@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -47,9 +46,7 @@ pub(crate) async fn store(
 ) -> Result<String> {
     let key = key_of(context);
     let earlier = sources.find(&key);
-    let base = earlier
-        .as_deref()
-        .and_then(|kept| Some((archive(kept).ok()?, kept.digest().to_owned())));
+    let base = earlier.as_deref().and_then(|earlier| archive(earlier).ok());
     let delta = delta.map(|piece| piece.map_err(io::Error::other)).boxed();
     let (folder, digest) = receive_with(folders, delta, move |delta, path| {
         let written = write_archive(base, delta, path);
@@ -87,47 +84,17 @@ pub(crate) fn open(sources: &Sources, stack: Option<String>, reference: &str) ->
     Ok(Tree::new(kept.data().join(FILES), kept))
 }
 
-/// Returns the digest. An archive that is the earlier one is not written.
-fn write_archive(earlier: Option<(File, String)>, delta: impl Read, folder: &Path) -> io::Result<String> {
-    let base = earlier.as_ref().map(|(base, _)| base);
-    let mut upload = Upload::new(base, delta, u64::MAX)?;
-    let (mut buffer, mut old) = (vec![0; BUFFER], vec![0; BUFFER]);
-    let (mut equal, mut count) = (0, upload.read(&mut buffer)?);
-    while count > 0
-        && base.is_some_and(|base| base.read_exact_at(&mut old[..count], equal).is_ok())
-        && old[..count] == buffer[..count]
-    {
-        equal += count as u64;
-        count = upload.read(&mut buffer)?;
-    }
-    if let Some((_, digest)) = earlier
-        .as_ref()
-        .filter(|(_, digest)| digest_of(&upload).as_ref() == Some(digest))
-    {
-        return Ok(digest.clone());
-    }
+fn write_archive(base: Option<File>, delta: impl Read, folder: &Path) -> io::Result<String> {
+    let (mut upload, mut space) = (Upload::new(base, delta, u64::MAX)?, FreeSpace::of(folder));
     let mut file = io::BufWriter::with_capacity(BUFFER, File::create(folder.join(ARCHIVE))?);
-    let mut space = FreeSpace::of(folder);
-    let mut write = |bytes: &[u8]| space.check().and_then(|()| file.write_all(bytes));
-    if let Some(base) = base {
-        for offset in (0..equal).step_by(BUFFER) {
-            let old = &mut old[..(equal - offset).min(BUFFER as u64) as usize];
-            base.read_exact_at(old, offset)?;
-            write(old)?;
-        }
-    }
-    while count > 0 {
-        write(&buffer[..count])?;
-        count = upload.read(&mut buffer)?;
+    let mut buffer = vec![0; BUFFER];
+    while let count @ 1.. = upload.read(&mut buffer)? {
+        space.check()?;
+        file.write_all(&buffer[..count])?;
     }
     file.flush()?;
-    Ok(digest_of(&upload).ok_or(io::ErrorKind::UnexpectedEof)?)
-}
-
-fn digest_of(upload: &Upload<&File, impl Read>) -> Option<String> {
-    upload
-        .digest()
-        .map(|digest| format!("sha256:{}", hex::encode(digest)))
+    let digest = upload.digest().ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok(format!("sha256:{}", hex::encode(digest)))
 }
 
 /// Takes over the earlier version's files, unless a build reads them.
@@ -143,43 +110,4 @@ fn unpack(sources: &Sources, earlier: Option<Arc<KeptSource>>, folder: &Path) ->
     });
     let whole = || fs::create_dir(&files).and_then(|()| Patch::whole(&new));
     patch.map_or_else(whole, Ok).map_err(failed)?.apply(&new, &files)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use shoal_node_core_delta::encode_upload;
-    use shoal_tests_mutate::Dice;
-
-    #[test]
-    fn an_archive_is_written_only_if_it_differs_from_the_earlier_one() {
-        let mut dice = Dice::new(1);
-        let old: Vec<u8> = (0..3 * BUFFER + 100).map(|_| dice.below(256) as u8).collect();
-        let send = |earlier: Option<(File, String)>, new: &[u8]| {
-            let list = earlier.as_ref().map(|_| list_chunks(&old[..]).unwrap());
-            let (mut delta, folder) = (Vec::new(), tempfile::tempdir().unwrap());
-            encode_upload(&list.unwrap_or_default(), new, &mut delta).unwrap();
-            let digest = write_archive(earlier, &delta[..], folder.path()).unwrap();
-            (File::open(folder.path().join(ARCHIVE)).ok(), digest)
-        };
-        let (base, digest) = send(None, &old);
-        let base = base.unwrap();
-        let earlier = || Some((base.try_clone().unwrap(), digest.clone()));
-        assert!(matches!(send(earlier(), &old), (None, same) if same == digest));
-        let edited = |at: usize| [&old[..at], b"edit", &old[at..]].concat();
-        for new in [
-            edited(0),
-            edited(2 * BUFFER + 7),
-            edited(old.len()),
-            old[..BUFFER + 7].to_vec(),
-        ] {
-            let mut written = Vec::new();
-            send(earlier(), &new)
-                .0
-                .unwrap()
-                .read_to_end(&mut written)
-                .unwrap();
-            assert!(written == new);
-        }
-    }
 }
