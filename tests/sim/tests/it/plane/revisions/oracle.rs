@@ -1,4 +1,4 @@
-//! Judges the outcome of a command by docs/deploy/revisions.md. It knows from an image's name whether that works.
+//! Judges the outcome of a command by docs/reference/revisions.md. It knows from an image's name whether that works.
 
 use super::file::{JOB, PORT, STRICT_JOB, Version, Versions, has_data, other_name};
 use anyhow::{Context, Result, bail, ensure};
