@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// A shorter wait may be chance.
-const WAIT_MIN: Duration = Duration::from_millis(200);
+/// A busy sender causes shorter waits, while the receiver's buffers still hide its own work.
+const WAIT_MIN: Duration = Duration::from_secs(1);
 /// Bytes a second. One CPU does not compress much faster.
 const RATE_MAX: f64 = 200e6;
 
@@ -37,11 +37,11 @@ mod tests {
     fn a_link_is_slow_only_if_it_limits_the_transfer() {
         for (case, megabytes, waited, worked, is_slow) in [
             ("nothing yet", 0, 0, 0, false),
-            ("100 Mbit/s", 3, 230, 10, true),
-            ("1 Gbit/s", 36, 210, 90, true),
-            ("10 Gbit/s", 1000, 800, 200, false),
-            ("a slow disk", 100, 300, 2000, false),
-            ("one pause", 1, 150, 1, false),
+            ("100 Mbit/s", 13, 1050, 50, true),
+            ("1 Gbit/s", 180, 1050, 450, true),
+            ("10 Gbit/s", 2000, 1600, 400, false),
+            ("a slow disk", 200, 1200, 4000, false),
+            ("one pause", 3, 600, 1, false),
         ] {
             let (mut link, time) = (Link::default(), Duration::from_millis);
             link.add(megabytes * 1_000_000, time(waited), time(worked));

@@ -32,7 +32,7 @@ async fn slow_net() -> (Arc<Net>, Node, Node, String) {
     let net = Arc::new(Net::default());
     let (sender, receiver) = (net.node("sender"), net.node("receiver"));
     let id = import(&sender.images, layer(), "app:1").await;
-    *net.delay.lock().unwrap() = Duration::from_millis(80);
+    *net.delay.lock().unwrap() = Duration::from_millis(350);
     (net, sender, receiver, id)
 }
 

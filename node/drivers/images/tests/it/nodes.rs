@@ -36,7 +36,7 @@ pub enum Bad {
 pub struct Net {
     pub nodes: Mutex<BTreeMap<String, Arc<Exchange>>>,
     pub bad: Mutex<HashMap<String, Bad>>,
-    /// The time that each piece takes.
+    /// The time that each uncompressed piece takes.
     pub delay: Mutex<Duration>,
     /// Who was asked for what.
     pub asks: Mutex<Vec<(String, Ask)>>,
@@ -180,8 +180,11 @@ impl Transport for Side {
             if bad == Some(Bad::Older) && ask.encoding != Encoding::Plain {
                 return Err(Error::Unreachable("unimplemented".into()));
             }
+            let delay = match ask.encoding {
+                Encoding::Plain => *self.net.delay.lock().expect("lock"),
+                _ => Duration::ZERO,
+            };
             let pieces = self.net.exchange(node).read(ask);
-            let delay = *self.net.delay.lock().expect("lock");
             let pieces = stream::unfold(pieces, move |mut pieces| async move {
                 if !delay.is_zero() {
                     tokio::time::sleep(delay).await;
