@@ -22,6 +22,8 @@ type Labels = BTreeMap<String, String>;
 /// Service label: the policy's keys that the file of `shoal stack deploy` has, with commas between them, or `none`. It lacks
 /// the prefix `shoal.`, because earlier daemons warn of such labels or refuse them.
 pub const DECLARED: &str = "stack.protection";
+/// Service label: the [`PLACEMENT`] is that of `shoal stack deploy`, although another client has replaced the spec since.
+pub(super) const INHERITED: &str = "stack.kept-placement";
 pub const OFF: &str = "off";
 const KINDS: [(&str, &str); 2] = [(BACKUP, "backups"), (STANDBY, "standby copies")];
 /// The labels that form a group.
@@ -76,7 +78,7 @@ pub fn apply(
     let mut kept = Vec::new();
     if !ends && old.is_none_or(|old| old.labels.contains_key(STACK)) {
         kept = keep_undeclared(&before, &mut spec.labels);
-        kept.extend(old.into_iter().flat_map(|old| keep_group(state, old, spec)));
+        kept.extend(old.into_iter().flat_map(|old| keep_ties(state, old, spec)));
     }
     let is_off = turns_backups_off(state, spec);
     remove_off(&mut spec.labels, state.backup_target(&OFF.into()).is_some());
@@ -284,18 +286,36 @@ fn keep(before: &Labels, labels: &mut Labels, except: &[&str]) -> Vec<&'static s
         .collect()
 }
 
-/// A group is protected as a whole, and `docker stack deploy` lacks the labels that form it.
-fn keep_group(state: &State, old: &ServiceSpec, spec: &mut ServiceSpec) -> Vec<&'static str> {
-    let (group, new) = (old.labels.get(VOLUME_GROUP), ServiceOptions::of(&spec.labels));
-    let mut all = state.services().iter().map(|service| &service.spec.labels);
-    let is_dropped = group.is_some() && new.group.is_none() && !new.compose;
-    if !is_dropped || !all.any(|labels| labels.get(VOLUME_GROUP) == group && is_protected(labels)) {
+/// `docker stack deploy` lacks the labels that tie a service to its data and its group.
+fn keep_ties(state: &State, old: &ServiceSpec, spec: &mut ServiceSpec) -> Vec<&'static str> {
+    if loses_derived_affinity(old, spec) {
+        spec.labels.insert(INHERITED.into(), "true".into());
+    } else if !leaves_protected_group(state, old, spec) {
         return Vec::new();
     }
     PLACEMENT
         .into_iter()
         .filter(|key| copy(&old.labels, &mut spec.labels, key))
         .collect()
+}
+
+/// An update that edits the stored spec still has the mark of its origin, so a label that it lacks was removed on purpose.
+fn loses_derived_affinity(old: &ServiceSpec, spec: &ServiceSpec) -> bool {
+    let is_derived = |labels: &Labels| ServiceOptions::of(labels).compose || labels.contains_key(INHERITED);
+    let has_data = old.labels.contains_key(VOLUME_GROUP) || spec.task_template.mounts().next().is_some();
+    has_data
+        && is_derived(&old.labels)
+        && !is_derived(&spec.labels)
+        && is_set(&old.labels, VOLUME_AFFINITY, "strict")
+        && !spec.labels.contains_key(VOLUME_AFFINITY)
+}
+
+/// A group is protected as a whole.
+fn leaves_protected_group(state: &State, old: &ServiceSpec, spec: &ServiceSpec) -> bool {
+    let (group, new) = (old.labels.get(VOLUME_GROUP), ServiceOptions::of(&spec.labels));
+    let mut all = state.services().iter().map(|service| &service.spec.labels);
+    let is_dropped = group.is_some() && new.group.is_none() && !new.compose;
+    is_dropped && all.any(|labels| labels.get(VOLUME_GROUP) == group && is_protected(labels))
 }
 
 /// Removes each label with the value `off`, and its options. A backup target may have that name.

@@ -1,6 +1,6 @@
 //! The labels that a change leaves a service with.
 
-use super::protection::{self, DECLARED};
+use super::protection::{self, DECLARED, INHERITED};
 use shoal_api_types::event::STACK;
 use shoal_raft_objects::ServiceSpec;
 use shoal_raft_store::State;
@@ -50,6 +50,26 @@ fn a_stack_keeps_each_label_that_is_not_turned_off() {
     let mut single = spec("backup=a");
     single.labels.remove(STACK);
     assert_eq!(update(&single, spec("")), Ok(spec("")));
+}
+
+#[test]
+fn dockers_deploys_keep_the_affinity_and_the_group_of_a_stack() {
+    const TIES: &str = "volumes.affinity=strict volumes.group=app-1";
+    let deployed = spec(&format!("compose=true {TIES}"));
+    let mut kept = spec(TIES);
+    kept.labels.insert(INHERITED.into(), "true".into());
+    for old in [&deployed, &kept] {
+        assert_eq!(update(old, spec("")), Ok(kept.clone()));
+        let chosen = spec("volumes.affinity=sticky");
+        assert_eq!(update(old, chosen.clone()), Ok(chosen));
+        let mut edited = old.clone();
+        edited.labels.remove("shoal.volumes.affinity");
+        assert_eq!(update(old, edited.clone()), Ok(edited));
+    }
+    // Labels from Docker's own file, and a service without data.
+    for old in [TIES, "compose=true volumes.affinity=strict"] {
+        assert_eq!(update(&spec(old), spec("")), Ok(spec("")), "{old}");
+    }
 }
 
 #[test]

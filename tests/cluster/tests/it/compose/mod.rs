@@ -260,7 +260,7 @@ fn both_tools_manage_one_stack(classic: &Project<'_>) {
     let ours = template();
     classic.docker("stack deploy --resolve-image never -c compose.yaml classic");
     assert_eq!(template(), ours);
-    // That tool has removed the labels that protect the data.
+    // That tool has removed labels such as `shoal.compose`.
     let restarted = classic.restarted_by(|| classic.expect(DEPLOY, 0, &["classic_a: no restart"]));
     assert!(restarted.is_empty());
     classic.expect("diff --exit-code", 0, &["No changes"]);
