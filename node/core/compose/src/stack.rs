@@ -119,6 +119,9 @@ pub struct Content {
 }
 
 impl Content {
+    /// The API refuses empty content, but not a template that expands to it.
+    pub(crate) const EMPTY: &str = r#"{{""}}"#;
+
     pub fn name(&self) -> &str {
         &self.spec.annotations.name
     }

@@ -3,7 +3,7 @@
 //! Compose only names such variables. To find their places, the caller resolves the project again with a [`marker`] as each value.
 
 use crate::diff::fields;
-use crate::{Cluster, Document, Finding, Stack};
+use crate::{Cluster, Content, ContentKind, Document, Finding, Stack};
 use serde_json::Value as Json;
 use std::collections::BTreeSet;
 
@@ -96,7 +96,35 @@ pub fn check(
             }
         }
     }
+    refusals.extend(emptied_secrets(document, stack, cluster));
     refusals
+}
+
+/// CI systems pass a secret that was never stored as an empty variable.
+fn emptied_secrets(document: &Document, stack: &Stack, cluster: &Cluster) -> Vec<Finding> {
+    let is_deployed = |content: &Content| {
+        let containers = stack
+            .selected()
+            .flat_map(|service| &service.spec.task_template.container_spec);
+        let mut used = containers.flat_map(|container| &container.secrets);
+        stack.target.only.is_empty() || used.any(|secret| secret.secret_name == content.name())
+    };
+    let refusal = |content: &Content| {
+        let key = content.path.strip_prefix("secrets.")?;
+        let variable = document.root["secrets"][key]["environment"].as_str()?;
+        // The API shows no secret's content, but an empty one is a template.
+        let had_value = cluster
+            .content(ContentKind::Secret, content.name())?
+            .spec
+            .templating
+            .is_none();
+        let message = format!(
+            "the deployed secret would be blanked, because {variable} is empty: give it a value, or pass --allow-unset"
+        );
+        (had_value && content_text(&content.spec) == Content::EMPTY && is_deployed(content))
+            .then(|| Finding::new(content.path.clone(), message))
+    };
+    stack.contents.iter().filter_map(refusal).collect()
 }
 
 fn content_text(spec: &shoal_api_types::swarm::SecretSpec) -> String {

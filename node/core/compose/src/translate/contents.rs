@@ -84,8 +84,7 @@ fn fill(entry: &Entry<'_>, kind: ContentKind, spec: &mut SecretSpec, data: &[u8]
     }
     spec.data = BASE64_STANDARD.encode(data);
     if data.is_empty() {
-        // The API refuses empty content, but not a template that expands to it.
-        spec.data = BASE64_STANDARD.encode(r#"{{""}}"#);
+        spec.data = BASE64_STANDARD.encode(Content::EMPTY);
         spec.templating = typed(entry, json!({"Name": "golang"}));
     }
     validate::object_name(&spec.annotations.name).map_err(|why| why.0)?;

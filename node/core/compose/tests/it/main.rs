@@ -36,8 +36,12 @@ impl Sources for Client {
         }
     }
 
-    fn variable(&self, _: &str) -> Result<String, String> {
-        Err("not set".into())
+    fn variable(&self, name: &str) -> Result<String, String> {
+        match name {
+            "EMPTY" => Ok(String::new()),
+            "FILLED" => Ok("value".into()),
+            _ => Err("not set".into()),
+        }
     }
 
     fn is_in_project(&self, path: &str) -> bool {

@@ -180,6 +180,40 @@ fn only_the_loss_of_a_deployed_value_is_refused() {
 }
 
 #[test]
+fn an_empty_variable_blanks_no_deployed_secret() {
+    let project = |variable: &str| {
+        let file = json!({
+            "name": "p",
+            "secrets": {"pw": {"environment": variable}},
+            "services": {"a": {"image": "a", "secrets": [{"source": "pw"}]}},
+        });
+        let document = Document::parse(&file.to_string()).unwrap();
+        let stack = shoal_node_core_compose::translate(&document, "p", &cluster().nodes, &super::Client).0;
+        (document, stack)
+    };
+    for (old, new, count) in [
+        (Some("FILLED"), "EMPTY", 1),
+        (Some("FILLED"), "FILLED", 0),
+        (Some("EMPTY"), "EMPTY", 0),
+        (None, "EMPTY", 0),
+    ] {
+        let mut cluster = cluster();
+        if let Some(old) = old {
+            let mut spec = project(old).1.contents.remove(0).spec;
+            spec.data.clear();
+            cluster.secrets.push(shoal_api_types::swarm::Secret {
+                spec,
+                ..Default::default()
+            });
+        }
+        let (document, stack) = project(new);
+        let refusals = unset::check(&document, &stack, &[], &[], &cluster);
+        assert_eq!(refusals.len(), count, "{old:?}, then {new}");
+        assert!(refusals.iter().all(|it| it.message.contains("EMPTY is empty")));
+    }
+}
+
+#[test]
 fn a_pruned_service_goes_first_only_for_its_successor() {
     let mut old = deployed(&format!("old: {{image: a, {DATA}}}")).services.remove(0);
     old.endpoint.ports = from_value(json!([{"PublishedPort": 80}])).unwrap();
