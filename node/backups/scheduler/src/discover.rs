@@ -64,11 +64,15 @@ impl Scheduler {
             .iter()
             .filter_map(|record| record.last_promotion.as_ref());
         let promoted = promotions.map(|past| past.at).max();
+        let changed = timing::last_change(&state);
         let reconcile = |all: &mut Vec<BackupSource>| {
             all.retain(|record| exists(&record.source.target));
             records::reconcile(all, &wanted, &nodes, now());
             if let Some(promoted) = promoted {
                 timing::refresh_after_promotion(all, promoted, now());
+            }
+            if let Some(changed) = changed {
+                timing::refresh_after_change(all, changed, now());
             }
             Ok(())
         };

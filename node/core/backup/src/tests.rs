@@ -395,3 +395,24 @@ fn existing_backups_continue_and_leave_a_shared_repository() {
         );
     }
 }
+
+#[test]
+fn a_deploy_makes_the_saved_state_due_at_most_every_ten_minutes() {
+    let next = |changed: i64, now: i64| {
+        let state = Source {
+            active: true,
+            last: source(Some(10)).last,
+            ..Wanted::cluster("t").source()
+        };
+        let mut all: Vec<BackupSource> = vec![state.into()];
+        // A later discovery does not postpone it.
+        for now in [now, now + 5] {
+            timing::refresh_after_change(&mut all, at(changed), at(now));
+        }
+        timing::next(&all[0].source, at(now)).map(|next| next.seconds - START)
+    };
+    assert_eq!(next(50, 60), Some(611));
+    assert_eq!(next(HOUR, HOUR), Some(HOUR + 1));
+    // The state has the change, or the time comes from a wrong clock.
+    assert_eq!([next(5, 60), next(DAY, 60)], [Some(3 * HOUR); 2]);
+}

@@ -2,8 +2,9 @@
 
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{GoodBackup, Source, SourceKind, SourceStatus};
-use shoal_node_core_schedule::cron::Schedule;
+use shoal_node_core_schedule::cron::{self, Schedule};
 use shoal_raft_objects::{BackupSource, BackupTarget};
+use shoal_raft_store::State;
 use std::sync::Arc;
 
 const MINUTE: i64 = 60;
@@ -119,6 +120,33 @@ pub fn refresh_after_promotion(all: &mut [BackupSource], promoted: Timestamp, no
         };
         if source.subject.kind == SourceKind::Cluster && source.last.as_ref().is_some_and(is_outdated) {
             request_refresh(source, true, now);
+        }
+    }
+}
+
+/// The time of the last deploy, or of the last change of a service, secret or config.
+pub fn last_change(state: &State) -> Option<Timestamp> {
+    let services = state
+        .services()
+        .iter()
+        .map(|service| match cron::is_scheduled(&service.spec) {
+            // Each run updates it.
+            true => service.meta.created_at,
+            false => service.meta.updated_at,
+        });
+    let all = services
+        .chain(state.revisions().iter().map(|revision| revision.meta.created_at))
+        .chain(state.secrets().iter().map(|secret| secret.meta.updated_at))
+        .chain(state.configs().iter().map(|config| config.meta.updated_at));
+    all.max().map(|time| Timestamp::from_unix_nanos(time.0.into()))
+}
+
+/// Makes each saved state due that is from before the last change: a recovery from it would run old specs on newer data.
+pub fn refresh_after_change(all: &mut [BackupSource], changed: Timestamp, now: Timestamp) {
+    for BackupSource { source, .. } in all {
+        let is_outdated = |last: &GoodBackup| last.time < changed && changed <= now;
+        if source.subject.kind == SourceKind::Cluster && source.last.as_ref().is_some_and(is_outdated) {
+            request_refresh(source, false, now);
         }
     }
 }
