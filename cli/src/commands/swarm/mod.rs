@@ -18,6 +18,7 @@ use crate::commands::network::encryption;
 use crate::commands::{options, shared_args};
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
 use address::{addresses, advise};
 use anyhow::{Result, bail};
 use clap::ArgMatches;
@@ -131,6 +132,10 @@ async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
     ca::apply_settings(m, &mut body["Spec"]["CAConfig"], &json!(""))?;
     role::apply_forwarding(m, &mut body["Spec"]);
     encryption::apply(m, &mut body["Spec"]);
+    if on(m, "force-new-cluster") && !given(m, "listen-addr") && !is_docker() {
+        // The daemon then keeps its listener.
+        body["ListenAddr"] = "".into();
+    }
     if on(m, "force-new-cluster") && body["Spec"].get("Labels").is_some() {
         // The request's labels would replace those of the swarm, which cannot be read without a quorum.
         bail!(

@@ -22,7 +22,7 @@ use shoal_node_manager::{authority, autolock};
 use shoal_raft_consensus::{Config, Outcome, State, epoch};
 use shoal_raft_objects::node::ManagerStatus;
 use shoal_raft_objects::{Cluster, FeatureLevel, Proposal, Role, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 /// A call that was open when the manager stopped holds its log for at most this long.
@@ -147,7 +147,9 @@ async fn salvage(log: &Config) -> std::result::Result<State, SwarmError> {
 
 /// The addresses that the request gives; those that it leaves out stay.
 fn addresses(request: &InitRequest, mut saved: Saved, default: &str) -> Result<Saved> {
-    let listen = address::listen(&request.listen_addr)?;
+    // The host may have lost the address since.
+    let kept = kept_listener(request, &saved).filter(|kept| UdpSocket::bind((kept.ip(), 0)).is_ok());
+    let listen = kept.map_or_else(|| address::listen(&request.listen_addr), Ok)?;
     let before = saved.listen_addr.parse::<SocketAddr>();
     let listens_there = |before: SocketAddr| {
         before == listen || (before.port() == listen.port() && listen.ip().is_unspecified())
@@ -163,6 +165,17 @@ fn addresses(request: &InitRequest, mut saved: Saved, default: &str) -> Result<S
     saved.listen_addr = listen.to_string();
     saved.managers.clear();
     Ok(saved)
+}
+
+/// The default would listen on all interfaces, also public ones. But a new advertised address may need another listener.
+fn kept_listener(request: &InitRequest, saved: &Saved) -> Option<SocketAddr> {
+    let asked = &request.advertise_addr;
+    let advertised = saved.advertise_addr.parse::<SocketAddr>();
+    let stays = asked.is_empty()
+        || saved.advertise_asked.as_ref() == Some(asked)
+        || advertised.is_ok_and(|own| [own.to_string(), own.ip().to_string()].contains(asked));
+    let listener = saved.listen_addr.parse::<SocketAddr>().ok();
+    listener.filter(|_| stays && request.listen_addr.is_empty())
 }
 
 /// Makes `me` the only manager, and revokes the certificates of the others.
@@ -237,5 +250,37 @@ fn check_networks(cluster: &Cluster, request: &InitRequest) -> Result<()> {
         false => Err(Error::invalid(
             "cannot force a new cluster with another default address pool or data path port: the swarm's networks use them",
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_listener_stays_unless_the_request_has_another_address() {
+        let saved = Saved {
+            listen_addr: "10.0.0.1:2400".into(),
+            advertise_addr: "10.0.0.1:2400".into(),
+            ..Saved::default()
+        };
+        for (listen, advertise, is_kept) in [
+            ("", "", true),
+            ("", "10.0.0.1", true),
+            ("", "10.0.0.2", false),
+            ("0.0.0.0:2377", "", false),
+        ] {
+            let request = InitRequest {
+                listen_addr: listen.into(),
+                advertise_addr: advertise.into(),
+                ..InitRequest::default()
+            };
+            let kept = kept_listener(&request, &saved).map(|kept| kept.to_string());
+            assert_eq!(
+                kept,
+                is_kept.then(|| saved.listen_addr.clone()),
+                "{listen} {advertise}"
+            );
+        }
     }
 }
