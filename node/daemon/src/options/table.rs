@@ -137,7 +137,7 @@ const IMAGES: &[Known] = &[
     file_works("trust-policy", Map,
         "Which images may run on this host, and whose signatures they need; applies in addition to the cluster's policy"),
     file_works("builder", Map,
-        "Build settings. `gc`: size of the build cache (by default at most 60% of the disk, leaving 20% of the disk free). `entitlements`: what `--allow` may grant. `history`: how many finished builds to keep (`maxEntries`) and for how long (`maxAge`). `clusterCache`: which nodes' caches this node uses (all, managers or off; default all)"),
+        "Build settings. `gc`: size of the build cache (by default at most 20% of the disk, leaving 20% of the disk free). `entitlements`: what `--allow` may grant. `history`: how many finished builds to keep (`maxEntries`) and for how long (`maxAge`). `clusterCache`: which nodes' caches this node uses (all, managers or off; default all)"),
 ];
 
 /// Networks.
