@@ -4,12 +4,14 @@ use crate::commands::service::moving;
 use crate::format::{Column, Listing};
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::stand_in::is_docker;
+use crate::terminal::{confirm_if_interactive, is_interactive};
 use anyhow::{Result, bail};
 use clap::ArgMatches;
 use http::Method;
 use serde_json::json;
 use shoal_api_client::{Body, query};
-use shoal_api_types::swarm::{DrainPlan, MoveStatus};
+use shoal_api_types::swarm::{DrainOutcome, DrainPlan, MoveStatus};
 use shoal_api_types::volume::VolumeListResponse;
 
 const HELP: &str = "\
@@ -47,6 +49,9 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let node = super::api::resolve_self(s, name).await?;
     if on(m, "dry-run") {
         return preview(s, m, &node).await;
+    }
+    if !on(m, "move-volumes") {
+        confirm_leaving_data(s, &node, "Drain").await?;
     }
     let path = query(
         &format!("/shoal/nodes/{node}/move-volumes"),
@@ -88,6 +93,34 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         Err(error) => eprintln!("WARNING: could not list the volumes that stay on the node: {error}"),
     }
     Ok(0)
+}
+
+/// At a terminal, asks before replicas leave their data on the node. They do so alike if it is drained or removed.
+pub(super) async fn confirm_leaving_data(s: &Session, node: &str, verb: &str) -> Result<()> {
+    if is_docker() || !is_interactive() {
+        return Ok(());
+    }
+    let path = format!("/shoal/nodes/{}/drain-plan", segment(node)?);
+    // An earlier release has no plan, and the command itself reports any other failure.
+    let plan = s.client.get::<DrainPlan>(&path).await.unwrap_or_default();
+    question(&plan, node, verb).map_or(Ok(()), |question| confirm_if_interactive(&question))
+}
+
+fn question(plan: &DrainPlan, node: &str, verb: &str) -> Option<String> {
+    let names: Vec<&str> = plan
+        .replicas
+        .iter()
+        .filter(|replica| replica.outcome == DrainOutcome::MovesWithoutData)
+        .map(|replica| replica.name.as_str())
+        .collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "These replicas will run without the data that they have on {node}: {}.\n\
+             To keep it, use `shoal node drain --move-volumes {node}`, or `shoal data restore` if the node is lost.\n\
+             {verb} {node}?",
+            names.join(", ")
+        )
+    })
 }
 
 async fn preview(s: &Session, m: &ArgMatches, node: &str) -> Result<u8> {
@@ -132,4 +165,25 @@ async fn named_volumes(s: &Session, node: &str) -> Result<Vec<String>> {
         volume.driver == "local" && !volume.labels.contains_key("com.docker.volume.anonymous")
     });
     Ok(named.map(|volume| volume.name).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_replicas_that_leave_their_data_raise_a_question() {
+        let ask = |outcome: &str| {
+            let replicas =
+                json!([{"Name": "web.1", "Outcome": "moves"}, {"Name": "db.1", "Outcome": outcome}]);
+            let plan: DrainPlan = serde_json::from_value(json!({"Replicas": replicas})).expect("a plan");
+            question(&plan, "n2", "Drain")
+        };
+        assert_eq!(ask("waits"), None);
+        let asked = ask("moves-without-data").expect("a question");
+        assert!(
+            asked.contains("on n2: db.1.\n") && asked.ends_with("Drain n2?"),
+            "{asked}"
+        );
+    }
 }

@@ -101,6 +101,9 @@ pub fn leaves() -> Vec<Leaf> {
                             );
                         }
                     }
+                    if text(m, "availability") == Some("drain") {
+                        drain::confirm_leaving_data(s, id, "Drain").await?;
+                    }
                     change(s, id, |spec| {
                         if let Some(availability) = text(m, "availability") {
                             spec["Availability"] = json!(availability);
@@ -131,8 +134,13 @@ pub fn leaves() -> Vec<Leaf> {
                 names(c, "NODE").arg(switch("force", "Delete a node even if it is not down").short('f'))
             },
             run: |s, m| {
-                let path = |id: &str| query(&format!("/nodes/{id}"), &[("force", flag(m, "force"))]);
-                Box::pin(each_path(s, m, Method::DELETE, path))
+                Box::pin(async move {
+                    for node in list(m, "names") {
+                        drain::confirm_leaving_data(s, &node, "Remove").await?;
+                    }
+                    let path = |id: &str| query(&format!("/nodes/{id}"), &[("force", flag(m, "force"))]);
+                    each_path(s, m, Method::DELETE, path).await
+                })
             },
         },
     ]

@@ -15,6 +15,7 @@ use clap::ArgMatches;
 use http::{HeaderMap, Method};
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, query};
+use shoal_api_types::labels::COMPOSE;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -243,6 +244,11 @@ async fn set_replicas(s: &Session, name: &str, count: &str) -> Result<String> {
     }
     send(s, &service, &spec, &[], HeaderMap::new()).await?;
     println!("{name} scaled to {count}");
+    if !is_docker() && spec["Labels"][COMPOSE] == "true" {
+        eprintln!(
+            "note: the next deploy returns {name} to the number in its file: to keep {count}, set deploy.replicas"
+        );
+    }
     Ok(service["ID"].text().to_owned())
 }
 

@@ -7,6 +7,7 @@ use super::project::Project;
 use super::{api, files, images, revisions, selinux, volumes};
 use crate::commands::image::args::auth;
 use crate::commands::ingress::routes;
+use crate::credentials::registry_of;
 use crate::leaf::Session;
 use crate::parse::{filtered, list, on, text};
 use anyhow::{Result, anyhow, ensure};
@@ -149,6 +150,16 @@ pub async fn load(
     let labels = stack.selected().flat_map(|service| &service.spec.labels);
     routes::require_support(s, labels.map(|(key, value)| (&**key, &**value)).collect()).await?;
     selection::drop_other_notes(&stack, &mut findings);
+    findings
+        .notes
+        .extend(project.implicit_override(m).map(|name| {
+            Finding {
+                key: name.into(),
+                message:
+                    "is part of the stack: if it is meant for development, name the files to deploy with -c"
+                        .into(),
+            }
+        }));
     if !on(m, "allow-unset") {
         findings.refusals.extend(blanked(project, &stack, &cluster));
     }
@@ -199,6 +210,15 @@ async fn reserve(s: &Session, m: &ArgMatches, stack: &Stack, notes: &Notes) -> R
 async fn logins(s: &Session, m: &ArgMatches, plan: &Plan<'_>) -> Result<BTreeMap<String, String>> {
     let mut logins = BTreeMap::new();
     if !on(m, "with-registry-auth") {
+        let created = plan.steps.iter().filter(|step| step.action == Action::Create);
+        for step in created.filter(|step| step.service.build.is_none() && !on(m, "quiet")) {
+            if let Some(registry) = private_registry(step.service.image(), |image| !auth(image).is_empty()) {
+                eprintln!(
+                    "note: services.{}: the nodes do not get your login for {registry}: if they need it, pass --with-registry-auth",
+                    step.service.key
+                );
+            }
+        }
         return Ok(logins);
     }
     let grant = api::identity(&s.client).await?.grant;
@@ -215,6 +235,12 @@ async fn logins(s: &Session, m: &ArgMatches, plan: &Plan<'_>) -> Result<BTreeMap
         }
     }
     Ok(logins)
+}
+
+/// The registry of an image that probably needs the user's login. One for Docker Hub says little, since most images there are public.
+fn private_registry(image: &str, has_login: impl FnOnce(&str) -> bool) -> Option<String> {
+    let registry = registry_of(image);
+    (registry != registry_of("") && has_login(image)).then_some(registry)
 }
 
 /// The plan, with what will not fit among its findings, and the places of its volumes.
@@ -293,4 +319,20 @@ async fn refuse_foreign_domains(s: &Session, plan: &mut Plan<'_>) -> Result<()> 
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::private_registry;
+
+    #[test]
+    fn only_a_login_outside_docker_hub_suggests_a_private_image() {
+        let private = "registry.test/acme/web:1";
+        assert_eq!(
+            private_registry(private, |_| true).as_deref(),
+            Some("registry.test")
+        );
+        assert_eq!(private_registry(private, |_| false), None);
+        assert_eq!(private_registry("acme/web", |_| true), None);
+    }
 }

@@ -22,6 +22,14 @@ const FILE_NAMES: [&str; 4] = [
     "docker-compose.yml",
 ];
 
+/// In Compose's order.
+const OVERRIDE_NAMES: [&str; 4] = [
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+];
+
 pub struct Project {
     pub name: String,
     pub document: Document,
@@ -103,6 +111,14 @@ impl Project {
             );
         }
         Ok(project)
+    }
+
+    /// The override file that Compose has read although nobody named it.
+    pub fn implicit_override(&self, m: &ArgMatches) -> Option<&'static str> {
+        let found = OVERRIDE_NAMES
+            .into_iter()
+            .find(|name| self.directory.join(name).exists());
+        found.filter(|_| list(m, "compose-file").is_empty() && self.variable("COMPOSE_FILE").is_err())
     }
 
     /// The project with markers as the values of its unset variables. A marker is no valid number, so after a failure each

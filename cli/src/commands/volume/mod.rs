@@ -12,8 +12,10 @@ use crate::json::JsonExt;
 use crate::leaf::Leaf;
 use crate::parse::*;
 use crate::stand_in::is_docker;
+use crate::terminal::is_interactive;
 use clap::Arg;
 use serde_json::{Value as Json, json};
+use shoal_api_types::event::STACK;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -120,7 +122,15 @@ pub fn leaves() -> Vec<Leaf> {
                             "This will remove anonymous local volumes not used by at least one container."
                         }
                     };
-                    if !prune::sure(m, warning)? {
+                    let mut warning = warning.to_owned();
+                    if on(m, "all") && !on(m, "force") && !is_docker() && is_interactive() {
+                        let unused: Json = s
+                            .client
+                            .get(&filtered("/volumes", &["dangling=true".into()])?)
+                            .await?;
+                        warning += &data_of_stacks(&unused);
+                    }
+                    if !prune::sure(m, &warning)? {
                         return Ok(0);
                     }
                     let mut wanted = list(m, "filter");
@@ -137,4 +147,35 @@ pub fn leaves() -> Vec<Leaf> {
             },
         },
     ]
+}
+
+/// The lines of the question of `prune --all` that name the volumes of stacks, which `stack rm` has kept.
+fn data_of_stacks(unused: &Json) -> String {
+    let line = |volume: &Json| {
+        let stack = volume["Labels"][STACK].as_str()?;
+        Some(format!("\n  {} (stack {stack})", volume["Name"].text()))
+    };
+    let mut lines: Vec<String> = unused["Volumes"].items().filter_map(line).collect();
+    lines.sort();
+    match lines.is_empty() {
+        true => String::new(),
+        false => format!(
+            "\nThat includes this data of stacks, unless a service needs it or a filter excludes it:{}",
+            lines.concat()
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prune_names_the_data_of_stacks() {
+        let plain = json!({"Name": "scratch", "Labels": null});
+        let kept = json!({"Name": "shop_data", "Labels": {STACK: "shop"}});
+        assert_eq!(data_of_stacks(&json!({"Volumes": [plain]})), "");
+        let lines = data_of_stacks(&json!({"Volumes": [plain, kept]}));
+        assert!(lines.ends_with(":\n  shop_data (stack shop)"), "{lines}");
+    }
 }

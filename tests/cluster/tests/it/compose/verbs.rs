@@ -73,6 +73,19 @@ fn named_services_are_deployed_alone_and_keep_their_values() {
     );
     p.expect("deploy -d --allow-unset shop db", 0, &["shop_db: restarts"]);
     p.expect("diff shop db", 0, &["No changes"]);
+
+    fs::write(
+        p.dir.join("compose.override.yaml"),
+        "services: {db: {environment: {DEBUG: x}}}",
+    )
+    .unwrap();
+    p.expect(
+        "diff shop db",
+        0,
+        &["compose.override.yaml: is part of the stack"],
+    );
+    let scaled = run(&mut p.host.shoal_command(&["service", "scale", "-d", "shop_db=0"]));
+    check_output("scale", scaled, 0, &["set deploy.replicas"]);
 }
 
 #[test]
