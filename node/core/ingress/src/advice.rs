@@ -1,8 +1,9 @@
 //! Warns of a routed service that is less protected than its user may think.
 
+use shoal_api_types::swarm::run_options::{self, Kind, publish_address};
 use shoal_node_core_cluster::http;
-use shoal_raft_objects::ServiceSpec;
-use shoal_raft_objects::labels::{HTTP_ALLOW, HTTP_AUTH, HttpRoute, is_private_name};
+use shoal_raft_objects::labels::{HTTP_ALLOW, HTTP_AUTH, HttpRoute, http_port, is_private_name};
+use shoal_raft_objects::{PortConfig, ServiceSpec};
 use std::collections::BTreeSet;
 
 const TRAEFIK: &str = "traefik.";
@@ -31,7 +32,40 @@ pub(crate) fn of(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Vec<String> {
     let known = old.and_then(|old| Some(minor(old, &routes(old)?)));
     let new = minor(spec, &own).into_iter().flatten();
     let new = new.filter(|text| known.iter().flatten().flatten().all(|old| old != text));
-    traefik_guards(spec, &own).into_iter().chain(new).collect()
+    let unapplied = traefik_guards(spec, &own).into_iter();
+    unapplied.chain(unguarded_port(spec, &own)).chain(new).collect()
+}
+
+/// Only a node can find the port of a route that names none, so every published port may be that one.
+fn unguarded_port(spec: &ServiceSpec, routes: &[HttpRoute]) -> Option<String> {
+    let usual = http_port(&spec.labels).ok().flatten();
+    let is_guarded = |target: u16| {
+        let mut guarded = routes
+            .iter()
+            .filter(|route| route.is_forwarded() && route.is_guarded());
+        guarded.any(|route| route.port.or(usual).is_none_or(|port| port == target))
+    };
+    let port = spec.endpoint_spec.as_ref()?.ports.iter().find(|port| {
+        matches!(port.protocol.as_str(), "" | "tcp")
+            && is_guarded(port.target_port)
+            && !is_on_loopback(spec, port)
+    })?;
+    Some(format!(
+        "the container's port {} is published, and {HTTP_AUTH} and {HTTP_ALLOW} do not guard a published port: \
+         if it serves the guarded pages, remove it from the service's ports",
+        port.target_port
+    ))
+}
+
+fn is_on_loopback(spec: &ServiceSpec, port: &PortConfig) -> bool {
+    let settings = run_options::settings(&spec.task_template).unwrap_or_default();
+    let mut addresses = settings
+        .iter()
+        .filter(|setting| setting.option.kind == Kind::PublishAddress)
+        .filter_map(|setting| publish_address(setting.value))
+        .filter(|(_, only)| only.is_none_or(|only| only == port.published_port))
+        .peekable();
+    addresses.peek().is_some() && addresses.all(|(address, _)| address.is_loopback())
 }
 
 /// Each key as it is written and in lower case, with its value.

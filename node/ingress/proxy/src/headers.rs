@@ -92,6 +92,10 @@ pub fn forwarded_as_https(headers: &HeaderMap) -> bool {
         .is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
 }
 
+pub fn names_a_client(headers: &HeaderMap) -> bool {
+    headers.contains_key(&FOR) || headers.contains_key(FORWARDED) || headers.contains_key(&REAL_IP)
+}
+
 /// The nearest address that is not a trusted proxy's. Anything before it could be forged.
 pub fn client_address(headers: &HeaderMap, peer: IpAddr, trusts: impl Fn(IpAddr) -> bool) -> IpAddr {
     let parse = |token| {

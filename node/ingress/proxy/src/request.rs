@@ -126,6 +126,7 @@ fn decide(
         _ if upgrade.is_some() => Kind::Upgrade,
         _ => Kind::Plain,
     };
+    let is_relayed = route.rules.is_some() && !trusted && headers::names_a_client(&head.headers);
     let origin = Origin {
         peer: client.address,
         peer_text: &client.address_text,
@@ -146,7 +147,7 @@ fn decide(
         return Err(refusal::OVERLOADED);
     }
     match &route.rules {
-        Some(rules) => exchange.visit = Some(Visit::new(rules, https, &head.headers)),
+        Some(rules) => exchange.visit = Some(Visit::new(rules, https, is_relayed, &head.headers)),
         None => exchange.backend = route.pick(None),
     }
     Ok(Action::Forward(Box::new(Request::from_parts(head, body)), kind))

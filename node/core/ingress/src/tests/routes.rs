@@ -328,6 +328,36 @@ fn ignored_protection_is_named() {
 }
 
 #[test]
+fn a_published_port_that_passes_a_guard_is_named() {
+    for (labels, address, warns) in [
+        ("port=80 auth=secret:s", "", true),
+        ("allow=private", "", true),
+        ("port=80 allow=private", "127.0.0.1:9000", true),
+        ("port=80 allow=private", "127.0.0.1:8000", false),
+        ("port=81 allow=private", "", false),
+        ("port=80", "", false),
+    ] {
+        let mut spec = spec("web", &format!("host=a.example {labels}"));
+        let port = shoal_raft_objects::PortConfig {
+            target_port: 80,
+            published_port: 8000,
+            ..Default::default()
+        };
+        spec.endpoint_spec.get_or_insert_default().ports.push(port);
+        let container = spec.task_template.container_spec.as_mut().unwrap();
+        container
+            .labels
+            .insert("shoal.run.publish-address".into(), address.into());
+        let text = crate::advice::of(&spec, Some(&spec)).join("\n");
+        assert_eq!(
+            text.contains("port 80 is published"),
+            warns,
+            "{labels} {address}: {text}"
+        );
+    }
+}
+
+#[test]
 fn a_value_that_release_0_4_ignored_takes_no_site_down() {
     let mut w = World::new();
     w.deploy(&[spec("shop_web", "host=a.example")]);

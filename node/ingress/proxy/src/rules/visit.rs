@@ -13,12 +13,18 @@ use http::header::{CONTENT_TYPE, LOCATION, SET_COOKIE, WWW_AUTHENTICATE};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
-use std::net::SocketAddr;
+use ipnet::IpNet;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 static PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
 const NOT_ALLOWED: Refusal = Refusal(StatusCode::FORBIDDEN, "your address may not use this route");
+const UNTRUSTED_PROXY: Refusal = Refusal(
+    StatusCode::FORBIDDEN,
+    "this route admits only some addresses, and the request came through a proxy that is not trusted: \
+     an admin can add it with `shoal ingress enable --trusted-proxy`",
+);
 const CHANGED: Refusal = Refusal(
     StatusCode::SERVICE_UNAVAILABLE,
     "the route changed while the request waited: try again",
@@ -28,6 +34,8 @@ const CHANGED: Refusal = Refusal(
 pub struct Visit {
     rules: Arc<Rules>,
     pub(super) https: bool,
+    /// The peer is no trusted proxy, but says that it sends the request for another client.
+    is_relayed: bool,
     /// What is sent in place of the client's.
     pub target: Option<PathAndQuery>,
     pub authority: Option<HeaderValue>,
@@ -53,10 +61,11 @@ impl From<Refusal> for Stop {
 }
 
 impl Visit {
-    pub fn new(rules: &Arc<Rules>, https: bool, headers: &HeaderMap) -> Box<Self> {
+    pub fn new(rules: &Arc<Rules>, https: bool, is_relayed: bool, headers: &HeaderMap) -> Box<Self> {
         Box::new(Self {
             rules: rules.clone(),
             https,
+            is_relayed,
             target: None,
             authority: None,
             asks_login: false,
@@ -99,11 +108,35 @@ pub async fn serve(
     }
 }
 
+/// A load balancer in an allowed private network would admit all its visitors. A proxy that is listed by itself, or that has a
+/// public address, such as an office's or a CDN's, is what the list means.
+fn check_address(allowed: &[IpNet], address: IpAddr, is_relayed: bool) -> Result<(), Refusal> {
+    let is_private = match address {
+        IpAddr::V4(address) => address.is_private() || address.is_loopback(),
+        IpAddr::V6(address) => address.is_unique_local() || address.is_loopback(),
+    };
+    // `private` has `::1` as a single address.
+    let is_meant = |network: &IpNet| {
+        network.prefix_len() == 0
+            || (*network == IpNet::from(address) && address != IpAddr::V6(Ipv6Addr::LOCALHOST))
+    };
+    let mut matching = allowed
+        .iter()
+        .filter(|network| network.contains(&address))
+        .peekable();
+    if matching.peek().is_none() {
+        return Err(NOT_ALLOWED);
+    }
+    match is_relayed && is_private && !matching.any(is_meant) {
+        true => Err(UNTRUSTED_PROXY),
+        false => Ok(()),
+    }
+}
+
 async fn prepare(rules: &Rules, exchange: &mut Exchange, headers: &mut HeaderMap) -> Result<(), Stop> {
-    if let Some(networks) = &rules.guard.allow
-        && !networks.iter().any(|network| network.contains(&exchange.address))
-    {
-        return Err(NOT_ALLOWED.into());
+    if let Some(networks) = &rules.guard.allow {
+        let is_relayed = Visit::of(exchange).is_relayed;
+        check_address(networks, exchange.address, is_relayed)?;
     }
     if let Some(redirect) = &rules.redirect {
         let location = redirect.location(rules.stripped(exchange.uri.path()), exchange.uri.query())?;

@@ -157,12 +157,18 @@ async fn only_a_trusted_proxy_can_name_an_allowed_address() {
     let routes = json!([
         {"path": "/", "rules": {"allow": ["192.0.2.0/24", "2001:db8::/32"]}},
         {"path": "/local", "rules": {"allow": ["127.0.0.0/8"]}},
+        {"path": "/listed", "rules": {"allow": ["127.0.0.0/8", "127.0.0.1/32"]}},
         {"path": "/moved", "rules": {"allow": [], "redirect": redirect}},
     ]);
     proxy.routes(routes).await;
     let claims = "X-Forwarded-For: 192.0.2.1\nX-Real-IP: 192.0.2.1\nForwarded: for=192.0.2.1\n";
     has(&proxy.get_with("/", claims).await, &[" 403 "]);
     has(&proxy.get("/local").await, &["task web"]);
+    has(
+        &proxy.get_with("/local", claims).await,
+        &[" 403 ", "--trusted-proxy"],
+    );
+    has(&proxy.get_with("/listed", claims).await, &["task web"]);
     has(&proxy.get("/moved").await, &[" 403 "]);
     proxy.trust_loopback().await;
     for (path, hops, expected) in [
