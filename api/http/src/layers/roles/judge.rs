@@ -2,13 +2,17 @@
 
 use crate::layers::lookup;
 use crate::layers::next::{Next, Request};
+use crate::remote;
 use crate::reply::Failure;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shoal_api_backend::{Class, Error};
 use shoal_api_types::access::Grant;
+use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::exec::ExecInspect;
 use shoal_api_types::go::percent_encode;
+use shoal_api_types::mount::MountType;
+use shoal_api_types::volume::Volume;
 use shoal_node_core_access::{Check, Denied, Match, Subject, confine};
 
 /// The reason why a request does not reach its handler.
@@ -72,10 +76,29 @@ impl Judge<'_> {
             });
         }
         if found.rule.check == Check::Enter {
-            confine::check_container(self.grant, &typed(owner)?)?;
+            let container: ContainerInspect = typed(owner)?;
+            confine::check_container(self.grant, &container)?;
+            self.mounted_volumes(&container).await?;
             exec.iter().try_for_each(confine::check_process)?;
         }
         Ok(object)
+    }
+
+    /// Reads the volumes on the container's node.
+    async fn mounted_volumes(self, container: &ContainerInspect) -> Result<(), Stop> {
+        let path = Subject::Container.path(&percent_encode(&container.id));
+        for mount in &container.mounts {
+            if mount.kind != MountType::Volume || mount.driver != "local" {
+                continue;
+            }
+            let mut name = percent_encode(&mount.name);
+            if let Some((_, location)) = remote::locate(&self.next.router.backends, &path).await {
+                name = format!("{}/{name}", percent_encode(&location.node.id));
+            }
+            let volume: Volume = lookup::fetch(self.next, &Subject::Volume.path(&name)).await?;
+            confine::check_mounted_volume(self.grant, mount, &volume)?;
+        }
+        Ok(())
     }
 
     /// None also for an invalid or ambiguous reference, whose message could name other stacks' objects.

@@ -6,7 +6,8 @@ use crate::grants::allows_folder;
 use shoal_api_types::access::Grant;
 use shoal_api_types::container::{ContainerInspect, HostConfig};
 use shoal_api_types::exec::{ExecCreateRequest, ExecInspect};
-use shoal_api_types::mount::MountType;
+use shoal_api_types::mount::{MountPoint, MountType};
+use shoal_api_types::volume::Volume;
 
 pub fn check_exec(request: &ExecCreateRequest) -> Verdict {
     let ExecCreateRequest {
@@ -43,6 +44,18 @@ pub fn check_container(grant: &Grant, container: &ContainerInspect) -> Verdict {
         Some(what) => Err(Denied::needs_admin(format_args!("a container with {what}"))),
         None => Ok(()),
     }
+}
+
+/// A container does not show that a volume which existed before it binds a folder of the host.
+pub fn check_mounted_volume(grant: &Grant, mount: &MountPoint, volume: &Volume) -> Verdict {
+    let option = |key: &str| volume.options.get(key).map_or("", String::as_str);
+    let is_bind = option("o")
+        .split(',')
+        .any(|word| matches!(word, "bind" | "rbind"));
+    refuse_if(
+        is_bind && !allows_folder(grant, option("device"), !mount.rw),
+        "a container with a volume that is a bind mount",
+    )
 }
 
 impl Findings {

@@ -5,7 +5,7 @@
 mod container;
 mod service;
 
-pub use container::{check_container, check_exec, check_process};
+pub use container::{check_container, check_exec, check_mounted_volume, check_process};
 pub(crate) use service::ULIMITS;
 pub use service::host_access;
 

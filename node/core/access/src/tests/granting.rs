@@ -152,6 +152,12 @@ fn exec_and_rollback_follow_the_grant() {
             expected,
             &inspect,
         );
+        for (words, expected) in [("rw,bind", expected), ("addr=192.0.2.1", "")] {
+            let volume = json!({"Options": {"o": words, "device": source}});
+            let mount = typed(json!({"Type": "volume", "RW": writes}));
+            let verdict = confine::check_mounted_volume(&granted(), &mount, &typed(volume.clone()));
+            assert_verdict(verdict, expected, &volume);
+        }
         let previous = bind(source, !writes);
         let restored = operate::rollback(&granted(), &spec(&json!({})), &spec(&previous));
         assert_verdict(restored, expected, &previous);
