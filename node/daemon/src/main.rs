@@ -58,7 +58,10 @@ fn main() -> ExitCode {
         let loaded = config::load(&args)?;
         Ok((loaded, validate))
     }) {
-        Ok((_, true)) => {
+        Ok((loaded, true)) => {
+            if let Some(warning) = config::hidden::warning(&loaded.args) {
+                eprintln!("WARNING: {warning}");
+            }
             // Where dockerd says it.
             eprintln!("configuration OK");
             return ExitCode::SUCCESS;
@@ -99,7 +102,8 @@ fn describe(error: &anyhow::Error) -> String {
 }
 
 fn start(loaded: Loaded) -> anyhow::Result<()> {
-    for warning in &loaded.warnings {
+    let hidden = config::hidden::warning(&loaded.args);
+    for warning in loaded.warnings.iter().chain(&hidden) {
         tracing::warn!("{warning}");
     }
     if let Err(e) = shoal_node_drivers_shim::raise_descriptors() {

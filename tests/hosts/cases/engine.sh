@@ -55,6 +55,12 @@ fails "which restarts the daemon" kill -0 "$daemon"
 is "and touches no container" "$before" "$(state)"
 systemctl daemon-reload
 is "the limits survive a reload of systemd" 100663296 "$(docker exec web cat /sys/fs/cgroup/memory.max)"
+succeeds "the settings are reloaded" systemctl reload shoald
+defer 'rm -f /etc/shoal/daemon.json'
+echo '{"no-such-option": true}' >/etc/shoal/daemon.json
+fails "but not from an invalid file" systemctl reload shoald
+rm /etc/shoal/daemon.json
+succeeds "which leaves the daemon running" systemctl is-active shoald
 is "the log is complete" started "$(docker logs web)"
 
 id=$(docker inspect -f '{{.Id}}' web)

@@ -99,7 +99,9 @@ lacks "no ordering cycle" "ordering cycle" "$(journalctl -q -o cat _PID=1)"
 
 systemctl start firewalld
 await "docker0 is in Shoal's zone" firewall-cmd --zone=trusted --query-interface=docker0
-succeeds "the way back" shoal-switch to-docker || return
+docker volume create only-in-shoal >/dev/null
+succeeds "the way back" sh -c 'shoal-switch to-docker >/run/way-back 2>&1 || { cat /run/way-back; exit 1; }' || return
+has "it names the data that stays" only-in-shoal "$(cat /run/way-back)"
 is "Docker has the socket" /var/lib/docker "$(data_root)"
 is "only Docker starts at boot" $'enabled\ndisabled\ndisabled' "$(systemctl is-enabled docker.service shoald.service shoald.socket)"
 systemctl start shop

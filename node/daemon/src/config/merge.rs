@@ -116,7 +116,7 @@ fn one_gateway(merged: &mut Map<String, Value>) -> Result<(), String> {
 }
 
 /// The file's settings by key, grouping objects taken apart.
-fn read(text: &str, flags: &Map<String, Value>) -> Result<Map<String, Value>, String> {
+pub(super) fn read(text: &str, flags: &Map<String, Value>) -> Result<Map<String, Value>, String> {
     let whole: Value = if text.trim().is_empty() {
         Value::Object(Map::new())
     } else {

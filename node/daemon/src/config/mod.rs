@@ -6,6 +6,7 @@ mod check;
 #[cfg(test)]
 mod docker_example;
 mod guest;
+pub mod hidden;
 mod merge;
 #[cfg(test)]
 mod tests;
