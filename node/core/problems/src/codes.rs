@@ -56,6 +56,7 @@ pub const NO_ELIGIBLE_NODE: Code = Code("no-eligible-node", "No node fits", Warn
 pub const SECOND_SERVER: Code = Code("second-server", "Second server", Error);
 pub const DATA_LEFT_BEHIND: Code = Code("data-left-behind", "Data left behind", Warning);
 pub const SHARED_DATA: Code = Code("shared-data", "Shared data", Warning);
+pub const NO_LEASE: Code = Code("no-lease", "Shared storage without a lease", Warning);
 
 pub const BACKUP_FAILED: Code = Code("backup-failed", "Backup failed", Error);
 pub const BACKUP_UNAPPROVED: Code = Code("backup-unapproved", "Backup not approved", Error);
@@ -103,6 +104,8 @@ pub const INGRESS_PAUSED: Code = Code("ingress-paused", "Ingress paused", Warnin
 
 pub const PLUGIN_FAILED: Code = Code("plugin-failed", "Plugin failed", Error);
 pub const WEBHOOK_FAILING: Code = Code("webhook-failing", "Delivery fails", Warning);
+pub const NO_WEBHOOK: Code = Code("no-webhook", "No webhook", Warning);
+pub const USER_EXPIRING: Code = Code("user-expiring", "User expiring", Warning);
 
 impl Code {
     /// A problem that has no object yet.

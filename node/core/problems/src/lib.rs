@@ -28,6 +28,7 @@ mod standbys;
 #[cfg(test)]
 mod tests;
 pub mod tracker;
+mod unleased;
 mod unprotected;
 pub mod unsaved;
 

@@ -63,6 +63,11 @@ pub fn list(input: &Input<'_>) -> ProblemList {
         list.advice
             .extend(advice::of_managers(state, voters.len()).filter(|_| input.has_leader));
         list.advice.extend(standbys::advice(state));
+        list.advice.extend(crate::unleased::advice(state));
+        if let Some(cluster) = state.cluster() {
+            list.advice
+                .extend(advice::of_users(&cluster.users.list, input.now.wall));
+        }
     }
     list.advice.extend(
         input
@@ -76,6 +81,8 @@ pub fn list(input: &Input<'_>) -> ProblemList {
             state,
             data_of_containers(input),
         ));
+        list.advice
+            .extend(advice::of_webhooks(input.webhooks.len(), backups.targets.len()));
     }
     let responding = input
         .nodes

@@ -32,7 +32,7 @@ pub(super) fn affinity(state: &State) -> Checked {
     select(
         state,
         "these services start on empty volumes if their node is drained or removed",
-        "run `shoal service update --label-add shoal.volumes.affinity=strict SERVICE`",
+        "add `shoal.volumes.affinity: strict` to `deploy.labels`, or outside a stack run `shoal service update --label-add shoal.volumes.affinity=strict SERVICE`",
         |spec| {
             // A stack's only replica waits for its data without a label.
             let waits = spec.labels.contains_key(STACK)
@@ -73,11 +73,18 @@ pub(super) fn rollback(state: &State) -> Checked {
     select(
         state,
         "a failed update of these services is not rolled back",
-        "set `deploy.update_config.failure_action: rollback`, or run `shoal service update --update-failure-action rollback SERVICE`",
+        "set `deploy.update_config.failure_action: rollback`, or outside a stack run `shoal service update --update-failure-action rollback SERVICE`",
         |spec| {
-            spec.update_config
+            match spec
+                .update_config
                 .as_ref()
-                .is_none_or(|config| config.failure_action != "rollback")
+                .map(|config| config.failure_action.as_str())
+            {
+                Some("rollback") => false,
+                Some("continue") => true,
+                // `shoal stack deploy` returns by itself. A spec does not show whether `pause` is the default or the file's choice.
+                _ => !(spec.labels.contains_key(STACK) && ServiceOptions::of(&spec.labels).compose),
+            }
         },
     )
 }
@@ -87,7 +94,7 @@ pub(super) fn replicas(state: &State) -> Checked {
     select(
         state,
         "these stateless services have one replica",
-        "if two may run at once, set `deploy.replicas: 2`, or run `shoal service scale SERVICE=2`",
+        "if two may run at once, set `deploy.replicas: 2`, or outside a stack run `shoal service scale SERVICE=2`",
         |spec| {
             matches!(spec.mode.kind(), ModeKind::Replicated { replicas: 1 })
                 && spec
@@ -103,7 +110,7 @@ pub(super) fn memory(state: &State) -> Checked {
     select(
         state,
         "these services have no memory limit",
-        "set `deploy.resources.limits.memory`, or run `shoal service update --limit-memory SIZE SERVICE`",
+        "set `deploy.resources.limits.memory`, or outside a stack run `shoal service update --limit-memory SIZE SERVICE`",
         |spec| {
             let limits = spec
                 .task_template

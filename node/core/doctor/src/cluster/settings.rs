@@ -54,6 +54,8 @@ pub(super) fn problems(state: &State) -> Checked {
 fn advice(state: &State, check: &str) -> Checked {
     let check_of = |code: &str| match code {
         "data-unprotected" => "data",
+        // That check has its own note, also without a backup target.
+        "no-webhook" => "webhook",
         _ if code.contains("-manager") => "managers",
         _ => "problems",
     };
@@ -128,7 +130,7 @@ pub(super) fn images(state: &State) -> Checked {
             .any(|[key, _]| key == "Unused Images Removed")
     });
     Ok(advise(
-        "unused images can fill the disks of these nodes",
+        "images that you pull or build by hand can fill the disks of these nodes",
         keeping.map(|info| &info.name),
         r#"set "image-gc-high": 85 in the daemon.json there, and run `systemctl restart shoald`; see docs/build/images.md"#,
     ))
@@ -144,7 +146,7 @@ pub(super) fn backups(state: &State) -> Checked {
         note_if(
             targets.is_empty(),
             "there is no backup target",
-            "run `shoal backup target add --key-file recovery.key offsite s3://BUCKET/PATH`, and keep the key outside the cluster",
+            "run `shoal backup target add --default --key-file recovery.key offsite s3://BUCKET/PATH`, and keep the key outside the cluster",
         ),
         advise("these targets are paused", paused.map(|target| &target.name), "run `shoal backup resume TARGET`"),
         advise("these sources have no backup yet", waiting.map(|source| &source.name), "run `shoal backup run NAME`"),

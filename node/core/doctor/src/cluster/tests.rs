@@ -112,3 +112,18 @@ fn a_stacks_only_replica_needs_no_affinity() {
         .insert(shoal_api_types::event::STACK.into(), "shop".into());
     assert!(!checks_with(Status::Note, &state).contains("affinity"));
 }
+
+#[test]
+fn a_stack_that_shoal_deployed_needs_no_failure_action() {
+    let mut state = new_cluster();
+    for Service { spec, .. } in state.services.as_mut().unwrap() {
+        spec.labels
+            .insert(shoal_api_types::event::STACK.into(), "shop".into());
+        spec.labels
+            .insert(shoal_api_types::labels::COMPOSE.into(), "true".into());
+    }
+    assert!(!checks_with(Status::Note, &state).contains("rollback"));
+    let web = &mut state.services.as_mut().unwrap()[0].spec;
+    web.update_config.get_or_insert_default().failure_action = "continue".into();
+    assert!(checks_with(Status::Note, &state).contains("rollback"));
+}

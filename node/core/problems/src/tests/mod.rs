@@ -1,3 +1,4 @@
+mod advice;
 mod cluster;
 mod containers;
 mod copies;
