@@ -40,14 +40,21 @@ pub async fn await_healthy(
     system: &dyn System,
     containers: &dyn Containers,
     task: &Task,
+    report_delay: &(dyn Fn(String) + Sync),
 ) -> Result<(), TaskError> {
     let name = task.name();
     let mut events = watch(system, &name).await?;
+    let mut is_reported = false;
     loop {
         let state = containers.inspect(&name, false).await.map_err(fatal)?.state;
         let age = state.started_at.system_time().and_then(|at| at.elapsed().ok());
         if let Some(verdict) = start::judge(task, &state, age.unwrap_or_default()) {
             return verdict.map_err(TaskError::Fatal);
+        }
+        // Once, because each check's output may differ, and each report is a write of the managers.
+        if let Some(why) = start::delay(task, &state).filter(|_| !is_reported) {
+            report_delay(why);
+            is_reported = true;
         }
         // Any event of the container is a reason to look; silence is one too.
         let _ = tokio::time::timeout(SECOND_LOOK, events.next()).await;

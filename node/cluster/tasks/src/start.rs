@@ -105,7 +105,7 @@ pub(crate) async fn await_ready(
     let (system, containers) = (runner.system.as_ref(), runner.containers.as_ref());
     let ready = async {
         tokio::select! {
-            healthy = health::await_healthy(system, containers, task) => healthy?,
+            healthy = health::await_healthy(system, containers, task, report_delay) => healthy?,
             never = listening::hasten_health_check(runner, task, &container) => match never {},
         }
         tokio::select! {

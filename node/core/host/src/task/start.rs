@@ -1,6 +1,6 @@
 //! How long a task may take to start, and what its health means until then.
 
-use shoal_api_types::container::State;
+use shoal_api_types::container::{Health, State};
 use shoal_api_types::durations;
 use shoal_api_types::labels::{PROGRESS_DEADLINE, ServiceOptions};
 use shoal_raft_objects::service::RestartCondition;
@@ -63,27 +63,53 @@ pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), Str
         (_, false, code) => Some(Err(exit_error(code, None))),
         ("unhealthy", ..) if !is_compose => Some(Err(UNHEALTHY.into())),
         ("unhealthy", ..) if !is_job => {
-            let limit = progress_deadline(&task.service.labels, &task.spec).unwrap_or(DEADLINE_DEFAULT);
-            let last = health.log.last();
-            let lacks_program =
-                last.is_some_and(|result| MISSING.iter().any(|text| result.output.contains(text)));
-            let limit = match lacks_program && !task.service.labels.contains_key(PROGRESS_DEADLINE) {
-                true => DEADLINE_WITHOUT_PROGRAM,
-                false => limit,
-            };
+            let limit = health_deadline(task, health);
             (!limit.is_zero() && age >= limit).then(|| {
-                let words = last.iter().flat_map(|result| result.output.split_whitespace());
-                let output = words.collect::<Vec<_>>().join(" ");
+                let (limit, result) = (durations::format(limit), last_result(health));
                 Err(format!(
-                    "{NEVER_HEALTHY} within {} ({PROGRESS_DEADLINE}); the last check exited with {}: {:?}",
-                    durations::format(limit),
-                    last.map_or(0, |result| result.exit_code),
-                    output.chars().take(OUTPUT_CHARS_MAX).collect::<String>(),
+                    "{NEVER_HEALTHY} within {limit} ({PROGRESS_DEADLINE}); the last check {result}"
                 ))
             })
         }
         _ => None,
     }
+}
+
+/// Says why [`judge`] keeps waiting for a task that is unhealthy, and for how long.
+pub fn delay(task: &Task, state: &State) -> Option<String> {
+    let health = state.health.as_ref();
+    let health = health.filter(|it| it.status == "unhealthy" && task.job_iteration.is_none())?;
+    let deadline = match health_deadline(task, health) {
+        Duration::ZERO => String::new(),
+        limit => format!(
+            "; it has {} to pass ({PROGRESS_DEADLINE})",
+            durations::format(limit)
+        ),
+    };
+    Some(format!(
+        "not healthy yet: its health check {}{deadline}",
+        last_result(health)
+    ))
+}
+
+fn health_deadline(task: &Task, health: &Health) -> Duration {
+    let last = health.log.last();
+    let lacks_program = last.is_some_and(|result| MISSING.iter().any(|text| result.output.contains(text)));
+    match lacks_program && !task.service.labels.contains_key(PROGRESS_DEADLINE) {
+        true => DEADLINE_WITHOUT_PROGRAM,
+        false => progress_deadline(&task.service.labels, &task.spec).unwrap_or(DEADLINE_DEFAULT),
+    }
+}
+
+fn last_result(health: &Health) -> String {
+    let last = health.log.last();
+    let words = last.iter().flat_map(|result| result.output.split_whitespace());
+    let output = words.collect::<Vec<_>>().join(" ");
+    format!(
+        "exited with {}: {:?}",
+        last.map_or(0, |result| result.exit_code),
+        output.chars().take(OUTPUT_CHARS_MAX).collect::<String>(),
+    )
 }
 
 #[cfg(test)]
@@ -132,6 +158,13 @@ mod tests {
         let (state, age) = (from_value(state).unwrap(), DEADLINE_WITHOUT_PROGRAM);
         let verdict = judge(&task(&[(COMPOSE, "true")]), &state, age);
         assert!(verdict.unwrap().unwrap_err().contains("curl: not found"));
+        assert_eq!(
+            delay(&task(&[(COMPOSE, "true")]), &state).unwrap(),
+            format!(
+                "not healthy yet: its health check exited with 1: \"/bin/sh: curl: not found\"; \
+                 it has 1m30s to pass ({PROGRESS_DEADLINE})"
+            )
+        );
         let patient = task(&[(COMPOSE, "true"), (PROGRESS_DEADLINE, "1h")]);
         assert_eq!(judge(&patient, &state, age), None);
     }
