@@ -25,8 +25,8 @@ recovered without it. A target that already has backups needs their key, and sta
 
 Examples:
   export AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=...
-  shoal backup target add --default --key-file recovery.key offsite s3://backups/production
-  shoal backup target add --key-file recovery.key nas /mnt/nas/shoal
+  shoal backup target add --default --key-file ~/recovery.key offsite s3://backups/production
+  shoal backup target add --key-file ~/recovery.key nas /mnt/nas/shoal
   shoal service update --label-add shoal.backup=offsite,nas db";
 
 const UPDATE_HELP: &str = "\
@@ -42,7 +42,7 @@ const KEY_HELP: &str = "\
 The cluster has a copy of each recovery key. If you have lost yours, fetch it while the cluster still exists.
 
 Examples:
-  shoal backup target key --key-file recovery.key offsite";
+  shoal backup target key --key-file ~/recovery.key offsite";
 
 const RESUME_HELP: &str = "\
 A target is paused after a recovery, so that a rehearsal cannot write to production's backups or expire them.

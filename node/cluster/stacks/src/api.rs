@@ -19,6 +19,7 @@ use tokio::time::Instant;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Outlasts the 30 seconds for which the client leaves a host alone that has refused a login.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(50);
+const NO_LEADER: &str = "does not have a leader";
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a removal waits for a task beyond its grace period.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +38,10 @@ pub async fn retry<T>(report: impl Fn(String), mut attempt: impl AsyncFnMut() ->
                 if is_transient(&error) && first_failure.is_none_or(|at| at.elapsed() < limit(&error)) =>
             {
                 first_failure.get_or_insert_with(|| {
-                    report(format!("{}; trying again", message(&error)));
+                    // The rest of that error is about a lost quorum, and this may be an election.
+                    let text = message(&error);
+                    let end = text.find(NO_LEADER).map_or(text.len(), |at| at + NO_LEADER.len());
+                    report(format!("{}; trying again", &text[..end]));
                     Instant::now()
                 });
                 tokio::time::sleep(POLL_INTERVAL).await;

@@ -146,7 +146,7 @@ pub(super) fn backups(state: &State) -> Checked {
         note_if(
             targets.is_empty(),
             "there is no backup target",
-            "run `shoal backup target add --default --key-file recovery.key offsite s3://BUCKET/PATH`, and keep the key outside the cluster",
+            "run `shoal backup target add --default --key-file ~/recovery.key offsite s3://BUCKET/PATH`, and keep the key outside the cluster",
         ),
         advise("these targets are paused", paused.map(|target| &target.name), "run `shoal backup resume TARGET`"),
         advise("these sources have no backup yet", waiting.map(|source| &source.name), "run `shoal backup run NAME`"),
