@@ -1,9 +1,9 @@
 //! `shoal stack …`. The decisions are in `node/core/compose`; `node/cluster/stacks` applies them. These modules run Compose, call the API and print.
 
 pub(super) mod api;
+mod args;
 mod build_order;
 mod builds;
-mod args;
 mod compose_program;
 mod config;
 mod console;

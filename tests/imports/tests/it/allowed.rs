@@ -658,7 +658,10 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-drivers-certs",
         ],
     ),
-    ("tests-interfaces", &["api-types", "cli", "node-core-access", "node-core-compose"]),
+    (
+        "tests-interfaces",
+        &["api-types", "cli", "node-core-access", "node-core-compose"],
+    ),
     ("tests-imports", &[]),
     ("cli-platform", &[]),
     (
