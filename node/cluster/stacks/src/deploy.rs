@@ -183,7 +183,7 @@ impl Applier<'_> {
     ) -> Result<Remainder> {
         let selected = deploy.stack.selected().map(|service| &service.spec.name);
         let scope: BTreeSet<String> = selected.chain(&checkpoint.pruned).cloned().collect();
-        let attempt = async || self.write_return(fallback, &scope, checkpoint).await;
+        let attempt = async || self.write_return(deploy, fallback, &scope, checkpoint).await;
         let remainder = self.retry(attempt).await?;
         self.until_ready(restore::watched(&checkpoint.returning)).await?;
         Ok(remainder)
@@ -191,6 +191,7 @@ impl Applier<'_> {
 
     async fn write_return(
         &self,
+        deploy: &Deploy,
         fallback: &Target,
         scope: &BTreeSet<String>,
         checkpoint: &mut Checkpoint,
@@ -205,7 +206,9 @@ impl Applier<'_> {
                 records: &records,
                 had_other_image: &checkpoint.had_other_image,
             };
-            let plan = decide::after_failure(&live, &fallback.services, &failure);
+            let mut plan = decide::after_failure(&live, &fallback.services, &failure);
+            let failed = deploy.stack.selected().map(|service| &service.spec);
+            plan.findings.notes.extend(decide::missing_guards(failed, &live));
             let Findings { refusals, notes } = &plan.findings;
             if let Some(refusal) = refusals.first() {
                 bail!("{refusal}");

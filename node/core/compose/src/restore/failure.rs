@@ -44,10 +44,7 @@ pub fn after_failure<'a>(
             (Some(_), None) if is_held(service) && !failure.has_exclusive_data(&service.spec) => {
                 waiting.push(now)
             }
-            (Some(_), None) => {
-                plan.keep(now);
-                plan.note_own_rollback(service, live);
-            }
+            (Some(_), None) => plan.keep(now),
             _ if is_job && failure.has_run(service) && is_retried(service, failure.tasks) => {
                 plan.note(
                     now.name(),
@@ -135,17 +132,19 @@ pub fn with_other_spec(live: &[Live], target: &[ServiceVersion]) -> BTreeSet<Str
     others.map(|old| old.spec.name.clone()).collect()
 }
 
-impl Restoration<'_> {
-    /// The leader's `failure_action: rollback` answers no request, so nothing else warns of the guard that it ends.
-    fn note_own_rollback(&mut self, service: &Service, live: &[Live]) {
-        let failed = service.previous_spec.as_ref();
-        let failed = failed.filter(|_| update_state(service).starts_with("rollback"));
+/// Names the guards of the `failed` specs that their services lack already. No write of the return warns of those, which
+/// `failure_action: rollback` has ended or the deploy never reached.
+pub fn missing_guards<'a>(failed: impl Iterator<Item = &'a ServiceSpec>, live: &[Live]) -> Vec<Finding> {
+    let note = |spec: &ServiceSpec| {
+        let now = live.iter().find(|now| now.name() == spec.name)?;
         let all = live.iter().map(|now| &now.service.spec);
-        if let Some(what) = failed.and_then(|failed| http::guards::ended(failed, Some(&service.spec), all)) {
-            let message = format!("its rollback ends the protection of {what}");
-            self.note(&service.spec.name, message);
-        }
-    }
+        let what = http::guards::ended(spec, Some(&now.service.spec), all)?;
+        Some(Finding::new(
+            &spec.name,
+            format!("serves without the protection of {what}"),
+        ))
+    };
+    failed.filter_map(note).collect()
 }
 
 impl Failure<'_> {

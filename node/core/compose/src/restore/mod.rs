@@ -2,7 +2,7 @@
 
 mod failure;
 
-pub use failure::{Failure, after_failure, with_other_image, with_other_spec};
+pub use failure::{Failure, after_failure, missing_guards, with_other_image, with_other_spec};
 
 use crate::history::Target;
 use crate::jobs::runs_once;

@@ -285,7 +285,7 @@ fn no_return_or_removal_opens_or_closes_a_site_silently() {
     deploy(&[&web], 0, &[]);
     for action in ["", ", failure_action: rollback"] {
         let broken = service("web", "nothing", action, "host: a.lan, allow: none");
-        deploy(&[&broken], 1, &["ends the protection of a.lan/ by"]);
+        deploy(&[&broken], 1, &["the protection of a.lan/ by"]);
     }
     deploy(&[&web, &admin], 0, &[]);
     shoal(
