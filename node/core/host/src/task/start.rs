@@ -67,7 +67,7 @@ pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), Str
             (!limit.is_zero() && age >= limit).then(|| {
                 let (limit, result) = (durations::format(limit), last_result(health));
                 Err(format!(
-                    "{NEVER_HEALTHY} within {limit} ({PROGRESS_DEADLINE}); the last check {result}"
+                    "{NEVER_HEALTHY} within {limit} ({PROGRESS_DEADLINE}); {result}"
                 ))
             })
         }
@@ -81,15 +81,9 @@ pub fn delay(task: &Task, state: &State) -> Option<String> {
     let health = health.filter(|it| it.status == "unhealthy" && task.job_iteration.is_none())?;
     let deadline = match health_deadline(task, health) {
         Duration::ZERO => String::new(),
-        limit => format!(
-            "; it has {} to pass ({PROGRESS_DEADLINE})",
-            durations::format(limit)
-        ),
+        limit => format!(", and has {} ({PROGRESS_DEADLINE})", durations::format(limit)),
     };
-    Some(format!(
-        "not healthy yet: its health check {}{deadline}",
-        last_result(health)
-    ))
+    Some(format!("not healthy yet{deadline}; {}", last_result(health)))
 }
 
 fn health_deadline(task: &Task, health: &Health) -> Duration {
@@ -101,12 +95,13 @@ fn health_deadline(task: &Task, health: &Health) -> Duration {
     }
 }
 
+/// It ends the text, and its first words mark what only some roles may read.
 fn last_result(health: &Health) -> String {
     let last = health.log.last();
     let words = last.iter().flat_map(|result| result.output.split_whitespace());
     let output = words.collect::<Vec<_>>().join(" ");
     format!(
-        "exited with {}: {:?}",
+        "the last check exited with {}: {:?}",
         last.map_or(0, |result| result.exit_code),
         output.chars().take(OUTPUT_CHARS_MAX).collect::<String>(),
     )
@@ -161,8 +156,8 @@ mod tests {
         assert_eq!(
             delay(&task(&[(COMPOSE, "true")]), &state).unwrap(),
             format!(
-                "not healthy yet: its health check exited with 1: \"/bin/sh: curl: not found\"; \
-                 it has 1m30s to pass ({PROGRESS_DEADLINE})"
+                "not healthy yet, and has 1m30s ({PROGRESS_DEADLINE}); \
+                 the last check exited with 1: \"/bin/sh: curl: not found\""
             )
         );
         let patient = task(&[(COMPOSE, "true"), (PROGRESS_DEADLINE, "1h")]);
