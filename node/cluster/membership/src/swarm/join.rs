@@ -198,8 +198,10 @@ impl Swarm {
 
 async fn root(remote: &str) -> Result<String> {
     let asked = async {
-        let channel = channel::lazy(remote, |addr| async move { connect_unverified(&addr).await })
-            .map_err(|e| unreachable(remote, e))?;
+        let channel = channel::with_keepalive(remote, CALL_TIMEOUT, |addr| async move {
+            connect_unverified(&addr).await
+        })
+        .map_err(|e| unreachable(remote, e))?;
         let response = CaClient::new(channel).root(RootRequest {}).await;
         response
             .map(|a| a.into_inner().root_pem)
@@ -213,7 +215,7 @@ async fn root(remote: &str) -> Result<String> {
 
 async fn issue(remote: &str, root_pem: &str, issue_request: IssueRequest) -> Result<IssueResponse> {
     let credentials = Credentials::joiner(root_pem).map_err(|e| Error::system(e.to_string()))?;
-    let channel = channel::lazy(remote, move |addr| {
+    let channel = channel::with_keepalive(remote, ISSUE_TIMEOUT, move |addr| {
         let credentials = credentials.clone();
         async move { credentials.connect(&addr).await }
     })
