@@ -2,7 +2,7 @@ use super::*;
 use std::collections::{BTreeMap, BTreeSet};
 
 const HEADER: &str = "| label | on | values | role | effect |\n|---|---|---|---|---|\n";
-const RUN_OPTIONS: &str = "| `shoal.run.OPTION` | a service's containers | | by option | [options of `docker run` for services](service-options.md) |\n";
+const RUN_OPTIONS: &str = "| `shoal.run.OPTION` | a service's containers | | by option | [options of `docker run` for services](../reference/service-options.md) |\n";
 
 fn manual_row(label: &Label) -> String {
     let places = label.places.iter().map(|place| match place {

@@ -50,7 +50,7 @@ pub static RULES: &[Rule] = &[
     get("/containers/{id}/archive", "container", "copy-from", Admin).audited().for_nodes(),
     call("PUT", "/containers/{id}/archive", "container", "copy-to", Admin).for_nodes(),
     post("/containers/{id}/move", "container", "move", Admin).for_nodes()
-        .doc("node keep sharedMounts", "[moves a container](across-nodes.md#moving-a-container) to another node"),
+        .doc("node keep sharedMounts", "[moves a container](../reference/across-nodes.md#moving-a-container) to another node"),
     post("/containers/{id}/move-out", "container", "move-out", Admin).for_nodes()
         .doc("node keep sharedMounts", "between nodes: asks the container's node to run a move"),
     get("/containers/{id}/data", "container", "export-data", Admin).audited().for_nodes()
@@ -58,7 +58,7 @@ pub static RULES: &[Rule] = &[
     call("PUT", "/containers/{id}/data", "container", "import-data", Admin).for_nodes()
         .doc("mount", "between nodes: unpacks such a tar"),
     post("/shoal/containers/{id}/recreate", "container", "recreate", Admin).for_nodes()
-        .doc("pull", "[replaces the container](across-nodes.md#recreating-a-container) and returns the new `Id`"),
+        .doc("pull", "[replaces the container](../reference/across-nodes.md#recreating-a-container) and returns the new `Id`"),
     get("/shoal/containers/{id}/files", "container", "list-files", Admin).audited().for_nodes()
         .doc("path", "lists up to 5,000 entries of a directory in the container"),
     get("/shoal/containers/{id}/file", "container", "read-file", Admin).audited().for_nodes()
@@ -92,7 +92,7 @@ pub static RULES: &[Rule] = &[
     post("/build/cancel", "build", "cancel", Admin),
     post("/build/prune", "build", "prune", Admin),
     post("/shoal/build-contexts", "build", "store-context", Deployer).check(Build)
-        .doc("stack context", "stores [a deploy's build context](build-cache.md#the-contexts-of-deploys) from a delta, and returns its digest"),
+        .doc("stack context", "stores [a deploy's build context](../reference/build-cache.md#the-contexts-of-deploys) from a delta, and returns its digest"),
     get("/shoal/build-contexts/chunks", "build", "list-chunks", Deployer).check(Build)
         .doc("stack context", "lists the chunks to which that delta may refer"),
     post("/grpc", "build", "connect", Admin),
@@ -111,7 +111,7 @@ pub static RULES: &[Rule] = &[
     post("/networks/{id}/connect", "network", "connect", Admin),
     post("/networks/{id}/disconnect", "network", "disconnect", Admin),
     post("/shoal/networks/{id}/update", "network", "update", Admin).served(Leader)
-        .doc("", "[changes the subnet](networks.md#changing-a-subnet) or the encryption of an overlay network"),
+        .doc("", "[changes the subnet](../reference/networks.md#changing-a-subnet) or the encryption of an overlay network"),
     get("/swarm/networks", "network", "list", Admin).served(Leader)
         .doc("filters", "between nodes: lists the cluster's networks"),
     get("/swarm/networks/{id}", "network", "inspect", Admin).served(Leader)
@@ -136,7 +136,7 @@ pub static RULES: &[Rule] = &[
     get("/shoal/volumes/{name}/file", "volume", "read-file", Admin).audited().for_nodes()
         .doc("node path", "returns one regular file of the volume"),
     post("/shoal/project-files", "image", "store-project-files", Deployer).check(InStack).served(Leader)
-        .doc("stack digest delta base", "stores the tar of [a project's folder](project-files.md), and has other nodes copy it"),
+        .doc("stack digest delta base", "stores the tar of [a project's folder](../reference/project-files.md), and has other nodes copy it"),
     get("/shoal/project-files/chunks", "image", "list-chunks", Deployer).check(InStack).served(Leader)
         .doc("stack digest", "lists the chunks of that tar, to which a delta with it as its base may refer"),
     post("/shoal/project-files/replicate", "image", "replicate-project-files", Deployer).check(InStack).served(Leader)
@@ -163,15 +163,15 @@ pub static RULES: &[Rule] = &[
         .doc("", "between nodes: writes a move's data to its target"),
 
     get("/shoal/unused/images", "image", "list-unused", Viewer).check(AllStacks).reply(Document).shows(&shapes::UNUSED).for_nodes()
-        .doc("node", "lists the ids of [unused](images.md#unused-images-volumes-and-networks) images"),
+        .doc("node", "lists the ids of [unused](../reference/images.md#unused-images-volumes-and-networks) images"),
     delete("/shoal/unused/images/{id}", "image", "remove-unused", Admin).for_nodes()
         .doc("node", "removes the image if it is still unused"),
     get("/shoal/unused/volumes", "volume", "list-unused", Viewer).check(AllStacks).reply(Document).shows(&shapes::UNUSED).for_nodes()
-        .doc("node", "lists the ids of [unused](images.md#unused-images-volumes-and-networks) volumes"),
+        .doc("node", "lists the ids of [unused](../reference/images.md#unused-images-volumes-and-networks) volumes"),
     delete("/shoal/unused/volumes/{id}", "volume", "remove-unused", Admin).for_nodes()
         .doc("node", "removes the volume if it is still unused"),
     get("/shoal/unused/networks", "network", "list-unused", Viewer).check(AllStacks).reply(Document).shows(&shapes::UNUSED).for_nodes()
-        .doc("node", "lists the ids of [unused](images.md#unused-images-volumes-and-networks) networks"),
+        .doc("node", "lists the ids of [unused](../reference/images.md#unused-images-volumes-and-networks) networks"),
     delete("/shoal/unused/networks/{id}", "network", "remove-unused", Admin).for_nodes()
         .doc("node", "removes the network if it is still unused"),
 
@@ -182,9 +182,9 @@ pub static RULES: &[Rule] = &[
     get("/services/{id}/logs", "service", "logs", Viewer).check(Owned).served(Manager),
     post("/services/{id}/update", "service", "update", Operator).check(Update).served(Leader),
     post("/shoal/services/{id}/run", "service", "run", Operator).check(Owned).served(Leader)
-        .doc("replace", "[starts a run of a job](schedules.md#runs) and returns it; 409 while one has not ended"),
+        .doc("replace", "[starts a run of a job](../reference/schedules.md#runs) and returns it; 409 while one has not ended"),
     post("/shoal/services/{id}/rebalance", "service", "rebalance", Operator).check(Owned).served(Leader)
-        .doc("", "[starts a rebalance](services.md#rebalancing) unless the body sets `DryRun`; returns `Moves` or an `Obstacle`. `After` lists moves of other services to take as done"),
+        .doc("", "[starts a rebalance](../reference/services.md#rebalancing) unless the body sets `DryRun`; returns `Moves` or an `Obstacle`. `After` lists moves of other services to take as done"),
     post("/shoal/services/{id}/stop", "service", "stop", Operator).check(Owned).served(Leader)
         .doc("", "[stops the service](../operate/daily-tasks.md#stop-start-and-restart)"),
     post("/shoal/services/{id}/start", "service", "start", Operator).check(Owned).served(Leader)
@@ -192,15 +192,15 @@ pub static RULES: &[Rule] = &[
     post("/shoal/services/{id}/restart", "service", "restart", Operator).check(Owned).served(Leader)
         .doc("", "[restarts the service](../operate/daily-tasks.md#stop-start-and-restart)"),
     post("/shoal/stack-locks/{stack}", "stack", "lock", Operator).check(InStack).unaudited().served(Leader)
-        .doc("", "[locks a stack](deploys.md#concurrent-deploys) for 10 s. Takes `Action` (`take`, `wait`, `renew`, `release`), `Token` and `Holder`; 409 if another token has the lock"),
+        .doc("", "[locks a stack](../reference/deploys.md#concurrent-deploys) for 10 s. Takes `Action` (`take`, `wait`, `renew`, `release`), `Token` and `Holder`; 409 if another token has the lock"),
     get("/shoal/stacks/{stack}/revisions", "stack", "history", Viewer).check(InStack).reply(Document).served(Leader).shows(&shapes::STACK_HISTORY)
-        .doc("", "returns the stack's [`Revisions`](revisions.md#the-history); 501 while a manager runs 0.4.0 or earlier"),
+        .doc("", "returns the stack's [`Revisions`](../reference/revisions.md#the-history); 501 while a manager runs 0.4.0 or earlier"),
     delete("/shoal/stacks/{stack}/revisions", "stack", "remove-history", Deployer).check(InStack).served(Leader)
         .doc("", "deletes them, and ends a deploy that is being applied"),
     post("/shoal/stacks/{stack}/deploy", "stack", "deploy", Deployer).check(InStack).served(Leader)
         .doc("", "stores a revision, which the leader applies with the user's role. The body is internal to `shoal stack deploy`"),
     post("/shoal/stacks/{stack}/rollback", "stack", "rollback", Operator).check(InStack).served(Leader)
-        .doc("", "[rolls the stack back](revisions.md#rolling-back). Takes a random `Token`, `To`, `LeaveData` and `TimeoutMs`"),
+        .doc("", "[rolls the stack back](../reference/revisions.md#rolling-back). Takes a random `Token`, `To`, `LeaveData` and `TimeoutMs`"),
     // The token selects the user's own command, whose output was read with that user's role.
     get("/shoal/stacks/{stack}/progress", "stack", "progress", Operator).check(InStack).served(Leader)
         .doc("token cursor", "returns the output of the deploy or rollback with this token, and at its end the `Result`"),
@@ -253,12 +253,12 @@ pub static RULES: &[Rule] = &[
     get("/nodes", "node", "list", Discovery).served(Leader).reply(Document).shows(&shapes::NODE),
     get("/nodes/{id}", "node", "inspect", Discovery).served(Leader).reply(Document).shows(&shapes::NODE),
     get("/shoal/nodes/-/ports", "node", "ports", Admin).served(Leader)
-        .doc("", "lists the ports of all nodes' daemons, which [a deployer](roles.md#what-a-deployer-may-deploy) may not publish"),
+        .doc("", "lists the ports of all nodes' daemons, which [a deployer](../reference/roles.md#what-a-deployer-may-deploy) may not publish"),
     post("/nodes/{id}/update", "node", "update", Admin).served(Leader),
     get("/shoal/nodes/{id}/bound-replicas", "node", "bound-replicas", Admin).served(Leader)
         .doc("", "lists the replicas and jobs that can run only on the node, because it has their data"),
     get("/shoal/nodes/{id}/drain-plan", "node", "drain-plan", Admin).served(Leader)
-        .doc("moveVolumes force", "[previews a drain](moves.md#previews)"),
+        .doc("moveVolumes force", "[previews a drain](../reference/moves.md#previews)"),
     post("/shoal/nodes/{id}/move-volumes", "node", "move-volumes", Admin).served(Leader)
         .doc("force", "begins up to 32 moves off the node, and lists those in progress"),
     delete("/nodes/{id}", "node", "remove", Admin).served(Leader),
@@ -271,21 +271,21 @@ pub static RULES: &[Rule] = &[
     post("/swarm/leave", "swarm", "leave", Admin),
     post("/swarm/update", "swarm", "update", Admin).served(Leader),
     post("/swarm/join-token", "swarm", "join-token", Admin).served(Leader)
-        .doc("", "[creates a join token](cluster-security.md#join-tokens) from `Role`, `Labels` and `TTL`"),
+        .doc("", "[creates a join token](../reference/cluster-security.md#join-tokens) from `Role`, `Labels` and `TTL`"),
     post("/swarm/unlock", "swarm", "unlock", Admin),
     post("/shoal/swarm/backup", "swarm", "backup", Admin)
-        .doc("stale", "[streams a backup](backups.md#backup-files) of the cluster"),
+        .doc("stale", "[streams a backup](../reference/backups.md#backup-files) of the cluster"),
     post("/shoal/swarm/managers", "swarm", "locate", Admin)
         .doc("", "tries [new addresses of managers](../operate/recovery.md#changed-addresses), given as `IP:PORT` by node id"),
     post("/shoal/swarm/restore", "swarm", "restore", Admin)
-        .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](backups.md#backup-files)"),
+        .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](../reference/backups.md#backup-files)"),
     post("/shoal/swarm/start-replicas", "swarm", "start-replicas", Admin)
-        .doc("service", "starts this node's replicas with data [without the managers](failures.md#without-managers)"),
+        .doc("service", "starts this node's replicas with data [without the managers](../reference/failures.md#without-managers)"),
     post("/shoal/swarm/take-over", "swarm", "take-over", Admin)
         .doc("", "makes this machine [the node whose disk it has](../operate/recovery.md#a-cloned-node)"),
 
     get("/plugins", "plugin", "list", Admin),
-    get("/shoal/plugins/remote", "plugin", "resolve", Admin).doc("remote", "returns the digest, configuration and privileges of a [plugin](plugins.md#plugins-in-a-swarm) in its registry"),
+    get("/shoal/plugins/remote", "plugin", "resolve", Admin).doc("remote", "returns the digest, configuration and privileges of a [plugin](../reference/plugins.md#plugins-in-a-swarm) in its registry"),
     get("/plugins/privileges", "plugin", "privileges", Admin),
     get("/plugins/{*name}/json", "plugin", "inspect", Admin),
     post("/plugins/pull", "plugin", "install", Admin),
@@ -298,7 +298,7 @@ pub static RULES: &[Rule] = &[
     delete("/plugins/{*name}", "plugin", "remove", Admin),
 
     get("/shoal/trust/policy", "trust", "inspect", Admin)
-        .doc("", "returns the node's [trust policies](trust.md) as `Cluster` and `Host`"),
+        .doc("", "returns the node's [trust policies](../reference/trust.md) as `Cluster` and `Host`"),
     call("PUT", "/shoal/trust/policy", "trust", "update", Admin).served(Leader)
         .doc("", "sets the cluster's policy"),
     delete("/shoal/trust/policy", "trust", "remove", Admin).served(Leader)
@@ -307,9 +307,9 @@ pub static RULES: &[Rule] = &[
         .doc("", "checks `Image` (with optional `ImageID`, `Policy` and `X-Registry-Auth`); returns `ImageID`, `Trusted`, `Refused` and `Reason`"),
 
     get("/shoal/whoami", "user", "whoami", Discovery)
-        .doc("", "returns [the caller](users.md#api)"),
+        .doc("", "returns [the caller](../reference/users.md#api)"),
     get("/shoal/users", "user", "list", Admin)
-        .doc("", "lists the [users](users.md#api)"),
+        .doc("", "lists the [users](../reference/users.md#api)"),
     post("/shoal/users", "user", "add", Admin).served(LeaderOrHost)
         .doc("", "adds a user"),
     post("/shoal/users/{name}/update", "user", "update", Admin).served(LeaderOrHost)
@@ -322,16 +322,16 @@ pub static RULES: &[Rule] = &[
         .doc("node tail follow", "streams the log of one node's ingress proxy"),
     // A node that may run containers here can read the log's files anyway.
     get("/shoal/audit", "audit", "read", Admin).for_nodes()
-        .doc("node since until user object stack outcome limit", "returns the [audit log](audit.md#api)"),
+        .doc("node since until user object stack outcome limit", "returns the [audit log](../reference/audit.md#api)"),
 
     get("/shoal/metrics/targets", "metrics", "targets", Discovery)
-        .doc("", "lists the nodes for [Prometheus' service discovery](metrics.md#service-discovery)"),
+        .doc("", "lists the nodes for [Prometheus' service discovery](../reference/metrics.md#service-discovery)"),
     get("/shoal/status", "metrics", "status", Viewer).for_nodes().reply(Document).shows(&shapes::STATUS)
-        .doc("node", "returns [each node's view of its health](metrics.md#status)"),
+        .doc("node", "returns [each node's view of its health](../reference/metrics.md#status)"),
     get("/shoal/history", "metrics", "history", Viewer).reply(ListIn("Containers")).for_nodes().shows(&shapes::HISTORY)
-        .doc("node service stack container points end", "returns [an hour of resource usage](metrics.md#history)"),
+        .doc("node service stack container points end", "returns [an hour of resource usage](../reference/metrics.md#history)"),
     get("/shoal/problems", "problem", "list", Viewer).reply(ListIn("Problems Advice")).shows(&shapes::PROBLEMS)
-        .doc("", "lists the [problems](problems.md#api) of the cluster or host"),
+        .doc("", "lists the [problems](../reference/problems.md#api) of the cluster or host"),
     get("/shoal/problems/cluster", "problem", "compute", Admin).served(Leader)
         .doc("", "returns the leader's list of problems, for other nodes"),
     get("/shoal/problems/node", "problem", "report", Admin).for_nodes()
@@ -369,13 +369,13 @@ pub static RULES: &[Rule] = &[
     get("/shoal/backups/snapshots", "backup", "snapshots", Admin).served(LeaderOrHost)
         .doc("name", "lists a source's complete snapshots"),
     post("/shoal/backups/approve", "backup", "approve", Admin).served(LeaderOrHost)
-        .doc("name", "[approves](backups.md#containers-on-restricted-workers) the backups of a restricted worker's containers, a shorter retention, or data that has shrunk"),
+        .doc("name", "[approves](../reference/backups.md#containers-on-restricted-workers) the backups of a restricted worker's containers, a shorter retention, or data that has shrunk"),
     post("/shoal/backups/run", "backup", "run", Admin).served(LeaderOrHost)
         .doc("", "runs backups now, and streams their progress"),
     post("/shoal/backups/restore", "backup", "restore", Admin).served(LeaderOrHost)
         .doc("", "restores volumes from a snapshot, and streams the progress"),
     post("/shoal/backups/repair", "backup", "repair", Admin).served(LeaderOrHost)
-        .doc("name", "[repairs](backups.md#failures-checks-and-repair) damaged repositories, and streams the progress"),
+        .doc("name", "[repairs](../reference/backups.md#failures-checks-and-repair) damaged repositories, and streams the progress"),
     post("/shoal/backups/delete", "backup", "delete", Admin).served(LeaderOrHost)
         .doc("name", "deletes the snapshots of inactive sources, and streams the progress"),
     post("/shoal/backups/check", "backup", "check", Admin).served(LeaderOrHost)
@@ -393,7 +393,7 @@ pub static RULES: &[Rule] = &[
     post("/shoal/backup-jobs", "backup", "run-job", Admin).for_nodes()
         .doc("", "between nodes: runs restic for one repository"),
     post("/shoal/ui/links", "dashboard", "link", Viewer)
-        .doc("", "creates a one-time link to [the dashboard](dashboard.md#api); returns `Code` and `URL`"),
+        .doc("", "creates a one-time link to [the dashboard](../reference/dashboard.md#api); returns `Code` and `URL`"),
     post("/shoal/ui/tunnel", "dashboard", "connect", Viewer).unaudited()
         .doc("", "upgrades the connection to carry a browser's requests to the dashboard"),
 ];
