@@ -6,6 +6,7 @@ mod credentials;
 mod history;
 pub mod jobs;
 pub mod ls;
+mod other_writer;
 mod recover;
 mod target;
 

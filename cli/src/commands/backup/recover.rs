@@ -8,6 +8,7 @@ use crate::commands::{key_file, shared_args};
 use crate::format::{ago, created_at};
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::terminal::confirm_if_interactive;
 use anyhow::Result;
 use clap::ArgMatches;
 use shoal_api_types::backup::{RecoverRequest, Recovered, Secret};
@@ -24,6 +25,11 @@ Examples:
   shoal backup recover --key-file recovery.key s3://backups/production
   shoal backup restore --all     # after the other hosts have joined
   shoal backup resume            # not in a rehearsal";
+
+const STARTS_SERVICES: &str = "\
+Services and scheduled jobs will start with their real secrets, and webhooks will get this cluster's problems.
+In a rehearsal, pass --availability pause, and stop what could send mail or charge a card.
+Recover?";
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -62,6 +68,9 @@ async fn recover(s: &Session, m: &ArgMatches) -> Result<u8> {
             ..InitRequest::default()
         },
     };
+    if request.init.availability.is_empty() {
+        confirm_if_interactive(STARTS_SERVICES)?;
+    }
     eprintln!("Downloading the state and the images. This may take several minutes.");
     let path = format!("{BACKUPS}/recover");
     let found: Recovered = s.client.submit(&path, &request).await.map_err(advise)?;

@@ -1,7 +1,7 @@
 //! `backup target …`, `backup pause` and `backup resume`.
 
 use super::api::{self, BACKUPS, TARGETS};
-use super::credentials;
+use super::{credentials, other_writer};
 use crate::commands::{key_file, shared_args};
 use crate::format::{Column, Listing, ago};
 use crate::leaf::{Leaf, Session};
@@ -50,6 +50,8 @@ Resume it only if no other cluster uses it.";
 
 const COVERS_ALL: &str =
     "The target gets all data that names no other and is not disposable. See: shoal data ls";
+const LIFECYCLE: &str =
+    "Let no lifecycle rule of the bucket expire or archive current objects: later backups reuse them.";
 const OLD_DAEMON: &str =
     "the daemon has ignored --default: upgrade it, then run `shoal backup target update --default`";
 
@@ -235,6 +237,9 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
     for warning in &added.warnings {
         eprintln!("WARNING: {warning}");
     }
+    if url.starts_with("s3:") {
+        eprintln!("{LIFECYCLE}");
+    }
     match added.paused {
         Some(_) => eprintln!(
             "The target already has backups, so it is paused; `shoal backup ls` lists them.\n\
@@ -340,6 +345,9 @@ async fn resume(s: &Session, m: &ArgMatches) -> Result<u8> {
     for target in api::targets(s).await? {
         let is_inherited = matches!(target.paused, Some(PauseReason::Existing | PauseReason::Restored));
         if is_inherited && !on(m, "yes") && text(m, "name").is_none_or(|name| name == target.name) {
+            if target.paused == Some(PauseReason::Restored) {
+                other_writer::check(s, &target).await?;
+            }
             confirm_if_interactive(&format!(
                 "This cluster will write to {} and expire its old backups. Do not resume in a rehearsal, or while another cluster uses it.\nResume {}?",
                 target.url, target.name

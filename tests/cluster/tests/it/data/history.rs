@@ -300,7 +300,8 @@ fn a_clone_of_a_server_leaves_the_snapshots_of_the_original_alone() {
 
         // It replaces the original, and is asked only once.
         clone.start();
-        shoal(&clone, "backup resume", 0, &[]);
+        shoal(&clone, "backup resume", 1, &["another cluster wrote to it"]);
+        shoal(&clone, "backup resume -y", 0, &[]);
         clone.stop();
         clone.start();
         shoal(&clone, "backup run db", 0, &[]);
