@@ -3,6 +3,8 @@
 use crate::commands::upload::{Archive, Upload, walk};
 use anyhow::{Context as _, Result, anyhow, bail};
 use shoal_api_client::Body;
+use shoal_api_types::backup::KEPT_DIRECTORY;
+use shoal_cli_platform::path::with_slashes;
 use shoal_node_core_build::Patterns;
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -166,6 +168,12 @@ impl Folder {
         self.visit(&[], |path, name, found| archive.add(path, name, found))
     }
 
+    /// Whether the file with this canonical path is sent.
+    pub fn sends(&self, file: &Path) -> bool {
+        let name = file.strip_prefix(&self.path);
+        name.is_ok_and(|name| !self.ignored.exclude(&with_slashes(name).to_string_lossy()))
+    }
+
     /// Visits the entries that are not ignored: all, or those above and below one of `prefixes`.
     pub fn visit(
         &self,
@@ -178,6 +186,10 @@ impl Folder {
             let text = name.to_string_lossy();
             if text.is_empty() {
                 return Ok(true);
+            }
+            // The data that a restore has replaced.
+            if name.ends_with(KEPT_DIRECTORY) {
+                return Ok(false);
             }
             if !prefixes.is_empty()
                 && !prefixes
@@ -222,4 +234,33 @@ fn read(from: impl Read) -> io::Result<Vec<u8>> {
 fn is_archive(start: &[u8]) -> bool {
     let marks: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
     marks.iter().any(|mark| start.starts_with(mark)) || start.get(257..262) == Some(b"ustar")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ignored_files_and_kept_versions_are_not_sent() {
+        let top = tempfile::tempdir().unwrap();
+        let path = top.path().to_owned();
+        fs::create_dir_all(path.join("data/.shoal-kept/db")).unwrap();
+        for name in ["app", "key"] {
+            fs::write(path.join(name), "").unwrap();
+        }
+        let folder = Folder {
+            path: path.clone(),
+            ignored: Patterns::parse(b"key").unwrap(),
+            own_list: None,
+        };
+        let mut sent = Vec::new();
+        let visited = folder.visit(&[], |_, name, _| {
+            sent.push(name.display().to_string());
+            Ok(())
+        });
+        visited.unwrap();
+        assert_eq!(sent, ["app", "data"]);
+        assert!(folder.sends(&path.join("app")));
+        assert!(!folder.sends(&path.join("key")) && !folder.sends(&path.with_file_name("app")));
+    }
 }

@@ -15,7 +15,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use serde_json::json;
 use shoal_api_client::{Error, Target};
-use shoal_node_core_compose::{Build, Service};
+use shoal_node_core_compose::{Build, Finding, Service, Stack};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Stdio;
 use std::rc::Rc;
@@ -163,6 +163,25 @@ impl Builds<'_> {
         run.complete(s, &with_query("/build", &query), context, file)
             .await
     }
+}
+
+/// Only a note, since a Dockerfile may copy the file on purpose.
+pub fn secrets_in_contexts(project: &Project, stack: &Stack) -> Vec<Finding> {
+    let builds = stack.selected().filter_map(|service| service.build.as_ref());
+    let contexts = Vec::from_iter(builds.filter_map(|build| open_context(project, build).ok()));
+    let mut secrets = project.secret_files();
+    secrets.retain(|path, _| {
+        contexts
+            .iter()
+            .filter_map(Context::folder)
+            .any(|folder| folder.sends(path))
+    });
+    let note = |key: String| Finding {
+        key: format!("secrets.{key}.file"),
+        message: "is in a build context, so `COPY . .` would put it into an image: list it in .dockerignore"
+            .into(),
+    };
+    secrets.into_values().map(note).collect()
 }
 
 fn failed(service: &str) -> String {

@@ -4,7 +4,7 @@ use super::console::Console;
 use super::lock::Lock;
 use super::notes::Notes;
 use super::project::Project;
-use super::{api, files, images, revisions, selinux, volumes};
+use super::{api, builds, files, images, revisions, selinux, volumes};
 use crate::commands::image::args::auth;
 use crate::commands::ingress::routes;
 use crate::credentials::registry_of;
@@ -160,6 +160,9 @@ pub async fn load(
                         .into(),
             }
         }));
+    findings
+        .notes
+        .extend(builds::secrets_in_contexts(project, &stack));
     if !on(m, "allow-unset") {
         findings.refusals.extend(blanked(project, &stack, &cluster));
     }

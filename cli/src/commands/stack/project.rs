@@ -10,7 +10,7 @@ use shoal_node_core_compose::{
     DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, NOT_A_FILE, Sources, unset,
 };
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -119,6 +119,17 @@ impl Project {
             .into_iter()
             .find(|name| self.directory.join(name).exists());
         found.filter(|_| list(m, "compose-file").is_empty() && self.variable("COMPOSE_FILE").is_err())
+    }
+
+    /// The keys of the secrets that are read from files, by canonical path.
+    pub fn secret_files(&self) -> BTreeMap<PathBuf, String> {
+        let mut files = BTreeMap::new();
+        for (key, path) in self.document.secret_files() {
+            if let Ok(real) = canonical(self.directory.join(from_linux(path))) {
+                files.insert(real, key.to_owned());
+            }
+        }
+        files
     }
 
     /// The project with markers as the values of its unset variables. A marker is no valid number, so after a failure each

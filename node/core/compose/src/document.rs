@@ -87,6 +87,12 @@ impl Document {
         })
     }
 
+    /// The key and the path of each secret that is read from a file.
+    pub fn secret_files(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.section("secrets")
+            .filter_map(|(key, secret)| Some((key.as_str(), secret["file"].as_str()?)))
+    }
+
     /// Rewrites the sources of binds, and the devices of volumes that bind a folder.
     pub fn map_bound_paths(&mut self, mut map: impl FnMut(&str) -> String) {
         fn entries<'a>(root: &'a mut Json, section: &str) -> impl Iterator<Item = &'a mut Json> {

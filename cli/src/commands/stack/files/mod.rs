@@ -68,7 +68,7 @@ pub async fn attach(
         used = api::retry(async || ComposeUse::find(s, project).await).await?;
         records = api::retry(async || volume_records(s).await).await?;
     }
-    let packer = Arc::new(Packer::new(&project.directory)?);
+    let packer = Arc::new(Packer::new(&project.directory, project.secret_files())?);
     let client = Client {
         paths,
         packer: packer.clone(),

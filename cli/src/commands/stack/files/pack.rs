@@ -4,6 +4,7 @@ use super::paths::{normalized, relative};
 use crate::commands::upload::{Archive, walk};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use sha2::{Digest, Sha256};
+use shoal_api_types::backup::KEPT_DIRECTORY;
 use shoal_cli_platform::file::attributes;
 use shoal_cli_platform::path::{canonical, from_linux, with_slashes};
 use shoal_node_core_build::Patterns;
@@ -24,6 +25,8 @@ const EPOCH: u64 = 1_577_836_800;
 pub struct Packer {
     pub directory: PathBuf,
     ignored: Patterns,
+    /// The keys of the project's secrets, by canonical path.
+    secrets: BTreeMap<PathBuf, String>,
 }
 
 struct Item {
@@ -70,7 +73,7 @@ impl Write for Hasher {
 }
 
 impl Packer {
-    pub fn new(directory: &Path) -> Result<Packer> {
+    pub fn new(directory: &Path, secrets: BTreeMap<PathBuf, String>) -> Result<Packer> {
         let ignored = match fs::read(directory.join(IGNORE_FILE)) {
             Ok(text) => Patterns::parse(&text).map_err(|why| anyhow!("invalid {IGNORE_FILE}: {why}"))?,
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
@@ -81,6 +84,7 @@ impl Packer {
         Ok(Packer {
             directory: directory.into(),
             ignored,
+            secrets,
         })
     }
 
@@ -167,7 +171,10 @@ impl Packer {
         walk(&top, |path, name, found| {
             let (text, shown) = (name.to_string_lossy(), || self.shown(path));
             if !text.is_empty() {
-                if request.left_out.contains(&*text) || self.is_ignored(path, found.is_dir()) {
+                if name.ends_with(KEPT_DIRECTORY)
+                    || request.left_out.contains(&*text)
+                    || self.is_ignored(path, found.is_dir())
+                {
                     return Ok(false);
                 }
                 // It differs between checkouts of one commit, and may hold a login.
@@ -185,6 +192,12 @@ impl Packer {
                         Item::mount_point(*is_file && !found.is_dir()),
                     );
                     return Ok(false);
+                }
+                if let Some(key) = self.secrets.get(path) {
+                    packed.notes.push(format!(
+                        "{}, the file of the secret {key}, is stored unencrypted with this folder: list it in {IGNORE_FILE}",
+                        shown()
+                    ));
                 }
                 let is_whiteout = name
                     .file_name()
@@ -321,13 +334,38 @@ mod tests {
             Checkout(top.canonicalize().unwrap())
         }
 
-        fn digest(&self) -> String {
+        fn pack(&self) -> Packed {
             let request = PackRequest {
                 source: ".".into(),
                 ..PackRequest::default()
             };
-            Packer::new(&self.0).unwrap().digest(&request).unwrap().digest
+            let secrets = BTreeMap::from([(self.0.join("token.txt"), "token".to_owned())]);
+            Packer::new(&self.0, secrets).unwrap().digest(&request).unwrap()
         }
+
+        fn digest(&self) -> String {
+            self.pack().digest
+        }
+    }
+
+    #[test]
+    fn kept_versions_are_left_out_and_secrets_are_named() {
+        let project = Checkout::new("kept");
+        let before = project.digest();
+        fs::create_dir_all(project.0.join("wiki/.shoal-kept/data")).unwrap();
+        assert_eq!(project.digest(), before);
+
+        let is_named = || {
+            project
+                .pack()
+                .notes
+                .iter()
+                .any(|note| note.contains("the secret token"))
+        };
+        fs::write(project.0.join("token.txt"), "1").unwrap();
+        assert!(is_named());
+        fs::write(project.0.join(IGNORE_FILE), "token.txt").unwrap();
+        assert!(!is_named());
     }
 
     #[test]
