@@ -6,10 +6,11 @@ use crate::leaf::{Leaf, Session};
 use crate::parse::{list, names, on, switch};
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
-use shoal_api_types::swarm::{RebalancePlan, RebalanceRequest, RebalanceState, Service};
+use shoal_api_types::swarm::{RebalancePlan, RebalanceRequest, RebalanceState, Service, ServiceSpec};
 
 const HELP: &str = "\
-Without a name, every replicated service is rebalanced. One replica moves at a time, and its new task must be
+Without a name, every replicated service is rebalanced, except those with one replica and the update order
+stop-first, which may be unable to run twice. One replica moves at a time, and its new task must be
 healthy before the old one stops. Replicas with a local volume or a writable mount never move.
 Ctrl-C does not stop the rebalance in progress. A service with the label shoal.rebalance=auto is rebalanced
 automatically when a node joins or becomes available again.
@@ -37,9 +38,12 @@ pub fn leaf() -> Leaf {
 async fn rebalance(s: &Session, m: &ArgMatches) -> Result<u8> {
     let mut services = list(m, "names");
     let are_named = !services.is_empty();
+    let mut singletons: Vec<String> = Vec::new();
     if !are_named {
         let mut all: Vec<Service> = s.client.get("/services").await?;
         all.retain(|service| service.spec.mode.replicated.is_some());
+        let single = all.iter().filter(|service| is_singleton(&service.spec));
+        singletons.extend(single.map(|service| service.spec.name.clone()));
         services.extend(all.into_iter().map(|service| service.spec.name));
         services.sort();
     }
@@ -49,6 +53,8 @@ async fn rebalance(s: &Session, m: &ArgMatches) -> Result<u8> {
     };
     let mut code = 0;
     for name in &services {
+        let stays = singletons.contains(name);
+        request.dry_run = stays || on(m, "dry-run");
         let plan: RebalancePlan = s
             .client
             .submit(&format!("/shoal/services/{name}/rebalance"), &request)
@@ -56,6 +62,10 @@ async fn rebalance(s: &Session, m: &ArgMatches) -> Result<u8> {
         if !plan.obstacle.is_empty() {
             eprintln!("{name}: cannot be rebalanced: {}", plan.obstacle);
             code = u8::from(are_named && !request.dry_run);
+        } else if stays && !plan.moves.is_empty() {
+            eprintln!(
+                "{name}: not moved, because its only replica is stop-first; if it may run twice for a moment: shoal service rebalance {name}"
+            );
         } else if request.dry_run || on(m, "detach") {
             print_plan(name, &plan);
             request.after.extend(plan.moves);
@@ -67,6 +77,13 @@ async fn rebalance(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
     }
     Ok(code)
+}
+
+/// Whether its updates never run two tasks at once, as a move would.
+fn is_singleton(spec: &ServiceSpec) -> bool {
+    let (mode, update) = (spec.mode.replicated.as_ref(), spec.update_config.as_ref());
+    mode.is_some_and(|mode| mode.replicas.unwrap_or(1) == 1)
+        && update.is_none_or(|update| update.order != "start-first")
 }
 
 fn print_plan(name: &str, plan: &RebalancePlan) {
@@ -104,5 +121,26 @@ async fn follow(s: &Session, name: &str) -> Result<()> {
         }
         shown = status.message;
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_one_replica_that_stops_first_is_a_singleton() {
+        for (replicas, order, expected) in [
+            (1, "", true),
+            (1, "stop-first", true),
+            (1, "start-first", false),
+            (2, "stop-first", false),
+        ] {
+            let spec =
+                json!({"Mode": {"Replicated": {"Replicas": replicas}}, "UpdateConfig": {"Order": order}});
+            let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
+            assert_eq!(is_singleton(&spec), expected, "{replicas} {order}");
+        }
     }
 }
