@@ -27,6 +27,18 @@ impl Images {
         .await
     }
 
+    /// Removes the names that an unforced [`Self::remove`] would, and keeps the image.
+    pub async fn remove_names(&self, name: &str, in_use: &[InUse]) -> Result<Vec<Deleted>> {
+        self.removal(name, false, in_use, |removal| {
+            Removal {
+                keeps_images: true,
+                ..removal
+            }
+            .run()
+        })
+        .await
+    }
+
     /// Removes the images for some platforms that a name stands for; its others stay. With the last one the name goes.
     pub async fn remove_platforms(
         &self,
@@ -77,6 +89,7 @@ impl Images {
                 name,
                 force,
                 no_prune: true,
+                keeps_images: false,
                 in_use,
                 done: Vec::new(),
             })
@@ -90,6 +103,7 @@ struct Removal<'a> {
     name: String,
     force: bool,
     no_prune: bool,
+    keeps_images: bool,
     in_use: Vec<InUse>,
     done: Vec<Deleted>,
 }
@@ -242,7 +256,7 @@ impl Removal<'_> {
 
     /// Removes those of the images that no name leads to and no container or child needs, and then their parents likewise.
     fn sweep(mut self, mut images: Vec<Digest>) -> Result<Vec<Deleted>> {
-        while !images.is_empty() {
+        while !self.keeps_images && !images.is_empty() {
             let before = self.done.len();
             for id in std::mem::take(&mut images) {
                 let needed = !self.all_names(&id).is_empty() || self.conflict(&id, false).is_some();

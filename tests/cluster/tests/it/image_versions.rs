@@ -278,6 +278,8 @@ fn spare_copies_of_both_versions_follow_the_nodes() {
     };
     await_copies(&c.hosts[0]);
     has(&c.hosts[0].docker_err(&["rmi", &old]), "kept for a service");
+    assert_eq!(ok(&c.hosts[1], "rmi app:1"), "Untagged: app:1");
+    assert_eq!(id(&c.hosts[1], &old), old);
 
     c.hosts[1].crash();
     let mut added = c.world.host();

@@ -264,8 +264,15 @@ fn wanted(network: &Network, filters: &Filters) -> bool {
         && filters.matches_labels("label", label(&spec.annotations.labels))
 }
 
+/// Whether a prune keeps it. A network to which a stack may return can still be removed by name.
 fn is_used(state: &State, network: &Network) -> bool {
-    network.spec.ingress || allocator::holder(state, network).is_some()
+    let revisions = state.revisions().iter();
+    let mut kept = revisions
+        .flat_map(|revision| revision.restorable())
+        .flat_map(|version| version.spec.task_template.networks.iter());
+    network.spec.ingress
+        || allocator::holder(state, network).is_some()
+        || kept.any(|wanted| wanted.target == network.id.as_str())
 }
 
 /// The nodes that have something on it.

@@ -305,9 +305,15 @@ impl api::Images for ImagesService {
 
     async fn remove(&self, name: &str, options: RemoveImage) -> Result<Vec<ImageDeleteItem>> {
         let image = self.find(name)?;
-        // A spare copy looks like a leftover, and no registry could supply it again.
-        let is_nameless = image.repo_tags.is_empty() && image.repo_digests.is_empty();
-        if is_nameless && !options.force && self.needed_by_services().await.contains(&image.id) {
+        // No registry could supply it again.
+        let may_be_lost = !options.force && image.repo_tags.len() <= 1 && image.repo_digests.is_empty();
+        let needed = match may_be_lost {
+            true => self.query_needed().await,
+            false => Default::default(),
+        };
+        let is_needed = needed.images.contains(&image.id);
+        // A spare copy looks like a leftover.
+        if is_needed && image.repo_tags.is_empty() {
             return Err(conflict(format!(
                 "conflict: unable to delete {name} (must be forced) - image is kept for a service"
             )));
@@ -315,6 +321,10 @@ impl api::Images for ImagesService {
         let images = self.removable_with(&image);
         let (force, in_use) = (options.force, self.in_use());
         let remove = async {
+            // A script that removes its tag after a deploy must succeed. Without a manager, it must free the disk.
+            if is_needed && needed.is_complete && options.platforms.is_empty() {
+                return self.store.remove_names(name, &in_use).await;
+            }
             if options.platforms.is_empty() {
                 return self.store.remove(name, force, options.no_prune, &in_use).await;
             }

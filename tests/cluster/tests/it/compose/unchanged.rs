@@ -118,3 +118,18 @@ fn a_slow_leader_shortens_no_list_of_networks_silently() {
     check_output("stack diff", diff, 0, &["No changes"]);
     check_output("network ls", all, 0, &["bridge", "only this node's networks"]);
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_prune_keeps_the_network_of_a_good_revision() {
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "shop", &APP.replace("PUSHED", "IMAGE"));
+    for name in ["proxy", "edge", "spare"] {
+        p.docker(&format!("network create -d overlay {name}"));
+    }
+    p.expect(super::DEPLOY, 0, &[]);
+    p.edit("compose.yaml", "proxy", "edge");
+    p.expect(super::DEPLOY, 0, &[]);
+    assert_eq!(p.docker("network prune -f"), "Deleted Networks:\nspare");
+    p.expect("rollback shop", 0, &[]);
+}
