@@ -2,7 +2,8 @@
 //! an error or a timeout ends the request.
 //!
 //! As in Docker, disabling a managed plugin takes it out of the chain, since nothing could enable it again otherwise. The
-//! plugin itself has allowed that request. It rejoins the chain when it is enabled.
+//! plugin itself has allowed that request. It rejoins the chain when it is enabled. No request asks for the stop during
+//! a service's upgrade, so requests then wait for the plugin.
 
 use async_trait::async_trait;
 use base64::Engine as _;
@@ -13,7 +14,7 @@ use shoal_api_backend::{Authorizer, Call, CallAnswer, Error, Result};
 use shoal_node_drivers_plugins::{Call as PluginCall, Error as PluginError, Plugin, Plugins, kind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const REQUEST: &str = "AuthZPlugin.AuthZReq";
 const ANSWER: &str = "AuthZPlugin.AuthZRes";
@@ -25,6 +26,8 @@ const TIMEOUT: PluginCall = PluginCall {
 
 /// How long the daemon's start waits for a plugin that is not there yet: as long as Docker's.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
+
+const UPGRADE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The chain. Which plugins are in it may change at a reload.
 #[derive(Clone)]
@@ -105,24 +108,29 @@ impl Authorization {
         Ok(())
     }
 
-    /// `None` for a managed plugin that has been disabled.
-    async fn find(&self, name: &str) -> Result<Option<Plugin>, PluginError> {
-        match self.plugins.get(name, kind::AUTHZ).await {
-            Ok(plugin) => {
-                self.disabled.write().remove(name);
-                Ok(Some(plugin))
-            }
-            Err(PluginError::Disabled(_)) => {
-                if self.disabled.write().insert(name.to_owned()) {
-                    tracing::warn!(
-                        plugin = name,
-                        "authorization plugin is disabled; requests are not checked by it"
-                    );
+    /// `None` for a managed plugin that has been disabled. Waits up to `patience` for one that is being upgraded.
+    async fn find(&self, name: &str, patience: Duration) -> Result<Option<Plugin>, PluginError> {
+        let began = Instant::now();
+        loop {
+            match self.plugins.get(name, kind::AUTHZ).await {
+                Ok(plugin) => {
+                    self.disabled.write().remove(name);
+                    return Ok(Some(plugin));
                 }
-                Ok(None)
+                Err(PluginError::Disabled(_)) if self.plugins.is_turned_off(name) => {
+                    if self.disabled.write().insert(name.to_owned()) {
+                        tracing::warn!(
+                            plugin = name,
+                            "authorization plugin is disabled; requests are not checked by it"
+                        );
+                    }
+                    return Ok(None);
+                }
+                Err(PluginError::Disabled(_)) if began.elapsed() < patience => {}
+                Err(PluginError::NotFound(_)) if self.disabled.read().contains(name) => return Ok(None),
+                Err(error) => return Err(error),
             }
-            Err(PluginError::NotFound(_)) if self.disabled.read().contains(name) => Ok(None),
-            Err(error) => Err(error),
+            tokio::time::sleep(UPGRADE_POLL_INTERVAL).await;
         }
     }
 
@@ -130,7 +138,11 @@ impl Authorization {
         let names = self.names.read().clone();
         for name in names {
             let failed = |reason: String| Error::system(format!("plugin {name} failed with error: {reason}"));
-            let Some(plugin) = self.find(&name).await.map_err(|e| failed(e.to_string()))? else {
+            let Some(plugin) = self
+                .find(&name, START_TIMEOUT)
+                .await
+                .map_err(|e| failed(e.to_string()))?
+            else {
                 continue;
             };
             let verdict: Verdict = plugin
@@ -214,6 +226,32 @@ impl Authorizer for Authorization {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_node_drivers_plugins::Managed;
+
+    #[tokio::test]
+    async fn an_upgrade_does_not_take_a_plugin_out_of_the_chain() {
+        let plugins = Plugins::default();
+        let chain = Authorization::new(plugins.clone(), vec!["guard".into()]);
+        let publish = |enabled, upgrading| {
+            plugins.publish(Managed {
+                id: "guard".into(),
+                enabled,
+                upgrading,
+                kinds: vec![kind::AUTHZ.into()],
+                ..Managed::default()
+            })
+        };
+        publish(false, true);
+        assert!(chain.find("guard", Duration::ZERO).await.is_err());
+        let enable = async {
+            tokio::time::sleep(UPGRADE_POLL_INTERVAL).await;
+            publish(true, false);
+        };
+        let (found, ()) = tokio::join!(chain.find("guard", START_TIMEOUT), enable);
+        assert!(matches!(found, Ok(Some(_))));
+        publish(false, false);
+        assert!(matches!(chain.find("guard", Duration::ZERO).await, Ok(None)));
+    }
 
     #[test]
     fn questions_look_as_dockers() {

@@ -19,6 +19,8 @@ pub struct Managed {
     /// With its tag.
     pub name: String,
     pub enabled: bool,
+    /// Its service has stopped it for an upgrade, and has yet to enable it again.
+    pub upgrading: bool,
     /// In lower case, such as `volumedriver`.
     pub kinds: Vec<String>,
     pub socket: PathBuf,

@@ -95,6 +95,12 @@ impl Plugins {
         held.any(|(name, _)| plugin.is_named(name))
     }
 
+    /// Whether it is a managed plugin that someone has disabled, as opposed to an upgrade.
+    pub fn is_turned_off(&self, name: &str) -> bool {
+        self.find_managed(name)
+            .is_some_and(|plugin| !plugin.enabled && !plugin.upgrading)
+    }
+
     fn find_managed(&self, name: &str) -> Option<Managed> {
         let managed = self.managed.lock();
         managed.values().find(|plugin| plugin.is_named(name)).cloned()

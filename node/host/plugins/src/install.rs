@@ -67,6 +67,7 @@ impl Manager {
             let (mut entry, mut lock) = self.lock(&found.record.id).await?;
             check_upgradable(&entry, &request)?;
             if entry.enabled {
+                entry.upgrading = true;
                 self.stop(&entry, &mut lock).await?;
                 entry.enabled = false;
                 self.config

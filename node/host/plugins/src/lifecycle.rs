@@ -43,6 +43,7 @@ impl Manager {
         };
         self.update(Entry {
             enabled: true,
+            upgrading: false,
             ..entry
         });
         *lock = Some(Supervisor::start(runner, Some(running)).await);
@@ -54,6 +55,13 @@ impl Manager {
         let (entry, mut lock) = self.lock(&name).await?;
         self.check_unused(&entry, force)?;
         if !entry.enabled {
+            if entry.upgrading {
+                // The new version is meant to stay disabled.
+                self.update(Entry {
+                    upgrading: false,
+                    ..entry.clone()
+                });
+            }
             let name = &entry.record.name;
             return Err(Error::conflict(format!(
                 "plugin is already disabled: plugin {name} found but disabled"

@@ -30,6 +30,8 @@ pub struct Manager {
 pub(crate) struct Entry {
     pub record: Arc<Record>,
     pub enabled: bool,
+    /// Its service has stopped it for an upgrade, and has yet to enable it again.
+    pub upgrading: bool,
     /// Locked for each change, so that changes of one plugin take turns and reads never wait.
     pub supervisor: Arc<tokio::sync::Mutex<Option<Supervisor>>>,
 }
@@ -42,6 +44,7 @@ impl Entry {
         Entry {
             record: Arc::new(record),
             enabled,
+            upgrading: false,
             supervisor: Arc::default(),
         }
     }
@@ -164,7 +167,8 @@ impl Manager {
 
     /// Makes a change visible to the API and to the users of plugins.
     pub(crate) fn update(&self, entry: Entry) {
-        let published = self.runner(&entry).published(entry.enabled);
+        let mut published = self.runner(&entry).published(entry.enabled);
+        published.upgrading = entry.upgrading;
         self.table.lock().insert(entry.record.id.clone(), entry);
         self.config.registry.publish(published);
     }

@@ -57,6 +57,7 @@ impl Runner {
             id: record.id.clone(),
             name: record.name.clone(),
             enabled,
+            upgrading: false,
             kinds: kinds(config).map(str::to_owned).collect(),
             socket: self.socket(),
             root: self.store.content(record).rootfs(),
