@@ -146,7 +146,11 @@ fn print_table(problems: &[Problem]) {
             &problem.reason,
         ];
         rows.push((Some(colour), cells.join("\t")));
-        for (prefix, note) in [("", &problem.detail), ("Try: ", &problem.hint)] {
+        let details = detail_lines(&problem.reason, &problem.detail).into_iter();
+        for (prefix, note) in details
+            .map(|line| ("", line))
+            .chain([("Try: ", problem.hint.as_str())])
+        {
             rows.extend((!note.is_empty()).then(|| (Some(Colour::Faint), format!("\t\t\t\t{prefix}{note}"))));
         }
     }
@@ -156,5 +160,28 @@ fn print_table(problems: &[Problem]) {
             "{}",
             colour.map_or_else(|| line.to_owned(), |colour| paint(colour, line))
         );
+    }
+}
+
+/// A detail of the form "REASON (A; B)" gets a line for each part, since the last one may be the remedy.
+fn detail_lines<'a>(reason: &str, detail: &'a str) -> Vec<&'a str> {
+    let rest = detail.strip_prefix(reason);
+    match rest.and_then(|rest| rest.strip_prefix(" (")?.strip_suffix(')')) {
+        Some(parts) => parts.split("; ").collect(),
+        None => vec![detail],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_detail_does_not_repeat_its_reason() {
+        assert_eq!(
+            detail_lines("no node", "no node (a is down; restore)"),
+            ["a is down", "restore"]
+        );
+        assert_eq!(detail_lines("no node", "refused (a; b)"), ["refused (a; b)"]);
     }
 }

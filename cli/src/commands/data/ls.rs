@@ -65,6 +65,7 @@ pub fn leaf() -> Leaf {
 
 async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let name = text(m, "name");
+    let is_table = !on(m, "quiet") && text(m, "format").is_none();
     let list = fetch(s, name)
         .await
         .map_err(|error| explain(error, "shoal backup ls"))?;
@@ -83,9 +84,10 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         });
         Listing::show(m, VERSIONS, "ID", rows.collect())?;
     } else {
-        Listing::show(m, SETS, "Name", list.sets.iter().map(set_row).collect())?;
+        let shown = list.sets.iter().filter(|set| !is_table || !is_empty(set));
+        Listing::show(m, SETS, "Name", shown.map(set_row).collect())?;
     }
-    if !on(m, "quiet") && text(m, "format").is_none() {
+    if is_table {
         print_notes(&list.sets);
     }
     Ok(0)
@@ -105,6 +107,16 @@ async fn fetch(s: &Session, name: Option<&str>) -> shoal_api_client::Result<Data
         }
         result => result,
     }
+}
+
+/// Such as a stateless replica whose image has a `VOLUME`.
+fn is_empty(set: &DataStatus) -> bool {
+    set.protection == DataProtection::Disposable
+        && set.contents.is_empty()
+        && set
+            .versions
+            .iter()
+            .all(|version| version.kind == ListedKind::Live)
 }
 
 fn print_notes(sets: &[DataStatus]) {
@@ -156,4 +168,21 @@ fn version_row(set: &DataStatus, version: &ListedVersion, whole_id: bool) -> Jso
         "Time": time, "Age": age, "Location": version.location, "Run": version.run, "Contents": version.contents.join(","),
         "Size": version.bytes.map_or("-".into(), |bytes| binary_size(bytes as f64)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_disposable_data_without_contents_is_hidden() {
+        let set = |protection, contents: &[&str]| DataStatus {
+            protection,
+            contents: contents.iter().map(|name| name.to_string()).collect(),
+            ..DataStatus::default()
+        };
+        assert!(is_empty(&set(DataProtection::Disposable, &[])));
+        assert!(!is_empty(&set(DataProtection::Disposable, &["cache"])));
+        assert!(!is_empty(&set(DataProtection::Unprotected, &[])));
+    }
 }
