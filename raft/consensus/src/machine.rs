@@ -105,6 +105,7 @@ impl<RT: AsyncRuntime> Machine<RT> {
         payload: &EntryPayload<shoal_raft_log::types::Payload, Membership>,
     ) -> io::Result<Reply> {
         let mut events: Arc<[_]> = Arc::default();
+        let mut bytes = 0;
         let reply = match payload {
             EntryPayload::Blank => {
                 self.state.skip(id.index);
@@ -116,7 +117,8 @@ impl<RT: AsyncRuntime> Machine<RT> {
                 Reply::Nothing
             }
             EntryPayload::Normal(payload) => {
-                self.store.size.applied(id.index, payload.0.len());
+                bytes = payload.0.len();
+                self.store.size.applied(id.index, bytes);
                 // An entry that this version cannot read must stop it: going on would lead to another state than
                 // the other managers have.
                 let proposal: Proposal = codec::decode(&payload.0)
@@ -131,7 +133,7 @@ impl<RT: AsyncRuntime> Machine<RT> {
             }
         };
         self.last = Some(id);
-        self.published.applied(id.index, &self.state, &events);
+        self.published.applied(id.index, &self.state, &events, bytes);
         Ok(reply)
     }
 }

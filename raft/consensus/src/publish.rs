@@ -11,6 +11,8 @@ use tokio::sync::watch;
 const EVENTS_MAX: usize = 2048;
 /// A large state costs more to look at anew: one event is kept for each task and node, up to this.
 const EVENTS_LIMIT: usize = 32_768;
+/// Fewer are kept if their log entries are larger than this on average. Each write of a revision can have megabytes.
+const EVENT_BYTES: usize = 16 << 10;
 
 /// Written by the state machine only.
 pub struct Published {
@@ -22,10 +24,27 @@ pub struct Published {
 struct Inner {
     state: State,
     /// Only entries that had events, in the order of their indexes.
-    ring: VecDeque<(u64, Arc<[Event]>)>,
+    ring: VecDeque<Entry>,
     events: usize,
+    bytes: usize,
     /// The ring holds everything from this index on.
     first: u64,
+}
+
+struct Entry {
+    index: u64,
+    events: Arc<[Event]>,
+    /// Its size in the log.
+    bytes: usize,
+}
+
+impl Entry {
+    fn change(&self) -> Change {
+        Change::Events {
+            index: self.index,
+            events: self.events.clone(),
+        }
+    }
 }
 
 /// What a watcher is told, in the order of the log.
@@ -54,6 +73,7 @@ impl Published {
                 state,
                 ring: VecDeque::new(),
                 events: 0,
+                bytes: 0,
                 first: next,
             }),
             next: watch::Sender::new(next),
@@ -86,20 +106,26 @@ impl Published {
         (inner.state.clone(), watcher)
     }
 
-    /// The entry at `index` was applied and led to `state`.
-    pub fn applied(&self, index: u64, state: &State, events: &Arc<[Event]>) {
+    /// The entry at `index`, of so many `bytes`, was applied and led to `state`.
+    pub fn applied(&self, index: u64, state: &State, events: &Arc<[Event]>, bytes: usize) {
         let mut inner = self.inner.lock();
         inner.state = state.clone();
         if !events.is_empty() {
             inner.events += events.len();
-            inner.ring.push_back((index, events.clone()));
+            inner.bytes += bytes;
+            inner.ring.push_back(Entry {
+                index,
+                events: events.clone(),
+                bytes,
+            });
             let kept = (state.tasks().len() + state.nodes().len()).clamp(EVENTS_MAX, EVENTS_LIMIT);
-            while inner.events > kept {
-                let Some((index, events)) = inner.ring.pop_front() else {
+            while inner.events > kept || inner.bytes > kept * EVENT_BYTES {
+                let Some(oldest) = inner.ring.pop_front() else {
                     break;
                 };
-                inner.events -= events.len();
-                inner.first = index + 1;
+                inner.events -= oldest.events.len();
+                inner.bytes -= oldest.bytes;
+                inner.first = oldest.index + 1;
             }
         }
         self.next.send_replace(index + 1);
@@ -111,6 +137,7 @@ impl Published {
         inner.state = state.clone();
         inner.ring.clear();
         inner.events = 0;
+        inner.bytes = 0;
         inner.first = next;
         self.next.send_replace(next);
     }
@@ -151,13 +178,8 @@ impl Watcher {
         } else if self.next < inner.first {
             vec![Change::Lagged(inner.state.clone())]
         } else {
-            let at = inner.ring.partition_point(|(index, _)| *index < self.next);
-            let told = inner.ring.iter().skip(at);
-            told.map(|(index, events)| Change::Events {
-                index: *index,
-                events: events.clone(),
-            })
-            .collect()
+            let at = inner.ring.partition_point(|entry| entry.index < self.next);
+            inner.ring.iter().skip(at).map(Entry::change).collect()
         };
         self.next = applied;
         (inner.state.clone(), changes)
@@ -179,14 +201,11 @@ impl Watcher {
             self.next = applied;
             return Some(Change::Lagged(inner.state.clone()));
         }
-        let at = inner.ring.partition_point(|(index, _)| *index < self.next);
+        let at = inner.ring.partition_point(|entry| entry.index < self.next);
         match inner.ring.get(at) {
-            Some((index, events)) => {
-                self.next = index + 1;
-                Some(Change::Events {
-                    index: *index,
-                    events: events.clone(),
-                })
+            Some(entry) => {
+                self.next = entry.index + 1;
+                Some(entry.change())
             }
             None => {
                 self.next = applied;
@@ -224,16 +243,16 @@ mod tests {
     #[test]
     fn a_watcher_sees_every_change_after_its_state_once() {
         let published = Published::new(State::default(), 0);
-        published.applied(0, &State::default(), &events(1));
+        published.applied(0, &State::default(), &events(1), 0);
         let (_, mut watcher) = published.watch();
-        published.applied(1, &State::default(), &events(2));
-        published.applied(2, &State::default(), &events(0));
-        published.applied(3, &State::default(), &events(3));
+        published.applied(1, &State::default(), &events(2), 0);
+        published.applied(2, &State::default(), &events(0), 0);
+        published.applied(3, &State::default(), &events(3), 0);
         assert_eq!(seen(&mut watcher), ["1:2", "3:3"]);
-        published.applied(4, &State::default(), &events(0));
+        published.applied(4, &State::default(), &events(0), 0);
         assert_eq!(seen(&mut watcher), [""; 0]);
         let (_, mut draining) = published.watch();
-        published.applied(5, &State::default(), &events(1));
+        published.applied(5, &State::default(), &events(1), 0);
         assert_eq!(seen(&mut watcher), ["5:1"]);
         assert_eq!(draining.drain().1.len(), 1);
         assert_eq!(draining.drain().1.len(), 0);
@@ -244,18 +263,31 @@ mod tests {
         let published = Published::new(State::default(), 0);
         let (_, mut slow) = published.watch();
         for index in 0..3 {
-            published.applied(index, &State::default(), &events(EVENTS_MAX / 2 + 1));
+            published.applied(index, &State::default(), &events(EVENTS_MAX / 2 + 1), 0);
         }
         assert_eq!(seen(&mut slow), ["lagged"]);
-        published.applied(3, &State::default(), &events(1));
+        published.applied(3, &State::default(), &events(1), 0);
         assert_eq!(seen(&mut slow), ["3:1"]);
         published.replaced(&State::default(), 10);
-        published.applied(10, &State::default(), &events(1));
+        published.applied(10, &State::default(), &events(1), 0);
         assert_eq!(
             seen(&mut slow),
             ["lagged"],
             "the snapshot and what came after it in one"
         );
+    }
+
+    #[test]
+    fn few_events_of_large_entries_are_kept() {
+        let published = Published::new(State::default(), 0);
+        let (_, mut watcher) = published.watch();
+        for index in 0..6 {
+            published.applied(index, &State::default(), &events(1), EVENTS_MAX * EVENT_BYTES / 4);
+        }
+        watcher.seek(1);
+        assert_eq!(seen(&mut watcher), ["lagged"]);
+        watcher.seek(2);
+        assert_eq!(seen(&mut watcher), ["2:1", "3:1", "4:1", "5:1"]);
     }
 
     #[tokio::test]
@@ -264,7 +296,7 @@ mod tests {
         let (_, mut watcher) = published.watch();
         let waiting = tokio::spawn(async move { watcher.next().await.map(|_| watcher) });
         tokio::task::yield_now().await;
-        published.applied(0, &State::default(), &events(1));
+        published.applied(0, &State::default(), &events(1), 0);
         assert!(waiting.await.unwrap().is_some());
         published.reached(1).await.unwrap();
     }
