@@ -18,6 +18,8 @@ const CACHE_MOUNT: &str = "exec.cachemount";
 /// What took long to make is kept as if it had been used so much later, a day at most.
 const WORTH_FACTOR: i64 = 60;
 const WORTH_MAX: i64 = 24 * 3600;
+/// Of the steps that no image has. Each takes some KiB of memory, and the limits of space would admit a million small ones.
+const STEPS_MAX: usize = 4096;
 
 /// One thing that the builder keeps.
 #[derive(Debug, Clone, Default)]
@@ -25,6 +27,18 @@ struct Item {
     cache: BuildCache,
     last_used: i64,
     seconds: u64,
+}
+
+impl Item {
+    fn is_step_without_image(&self) -> bool {
+        self.cache.kind == STEP && !self.cache.shared
+    }
+
+    /// The item with the lowest is removed first.
+    fn worth(&self) -> i64 {
+        let bonus = signed(self.seconds).saturating_mul(WORTH_FACTOR).min(WORTH_MAX);
+        self.last_used.saturating_add(bonus)
+    }
 }
 
 impl Builder {
@@ -178,6 +192,11 @@ impl Builder {
     async fn shrink(&self, options: &PruneBuildCache) -> Result<()> {
         loop {
             let mut items = self.items().await?;
+            let surplus = surplus_steps(&items);
+            if !surplus.is_empty() {
+                self.prune_among(surplus, &PruneBuildCache::default()).await?;
+                continue;
+            }
             share_out(&mut items, self.inner.images.held_disk_size());
             if self.prune_among(items, options).await?.caches_deleted.is_empty() {
                 return Ok(());
@@ -186,10 +205,17 @@ impl Builder {
     }
 }
 
+fn surplus_steps(items: &[Item]) -> Vec<Item> {
+    let mut steps: Vec<&Item> = items.iter().filter(|item| item.is_step_without_image()).collect();
+    steps.sort_by_key(|item| item.worth());
+    steps.truncate(steps.len().saturating_sub(STEPS_MAX));
+    steps.into_iter().cloned().collect()
+}
+
 /// Sets the sizes of the steps that no image has to their shares of `bytes`. That includes their archives, and layers below them
 /// that nothing else keeps.
 fn share_out(items: &mut [Item], bytes: u64) {
-    let is_own = |item: &Item| item.cache.kind == STEP && !item.cache.shared;
+    let is_own = Item::is_step_without_image;
     let weight = |item: &Item| i128::from(item.cache.size.max(1));
     let total: i128 = items.iter().filter(|item| is_own(item)).map(weight).sum();
     for item in items.iter_mut().filter(|item| is_own(item)) {
@@ -216,10 +242,7 @@ fn chosen(items: Vec<Item>, options: &PruneBuildCache, now: i64, free: i64) -> R
     if reserved <= 0 && max <= 0 && min_free <= 0 {
         return Ok(items);
     }
-    items.sort_by_key(|item| {
-        let worth = signed(item.seconds).saturating_mul(WORTH_FACTOR).min(WORTH_MAX);
-        item.last_used.saturating_add(worth)
-    });
+    items.sort_by_key(Item::worth);
     let mut freed = 0;
     let mut gone = Vec::new();
     for item in items {
@@ -369,6 +392,17 @@ mod tests {
         assert!(ids(items.clone(), &options).is_empty());
         share_out(&mut items, 80);
         assert_eq!(ids(items, &options), ["old"]);
+    }
+
+    #[test]
+    fn the_number_of_small_steps_is_limited() {
+        let mut items = vec![item("shared", 1, 1), item("mount", 1, 1)];
+        items[0].cache.shared = true;
+        items[1].cache.kind = CACHE_MOUNT.into();
+        items.extend(vec![item("new", 1, 900); STEPS_MAX]);
+        assert!(surplus_steps(&items).is_empty());
+        items.push(item("old", 1, 100));
+        assert_eq!(ids(surplus_steps(&items), &PruneBuildCache::default()), ["old"]);
     }
 
     #[test]
