@@ -6,11 +6,12 @@ use crate::leaf::{Leaf, Session};
 use crate::parse::{list, names, on, switch};
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
+use shoal_api_types::labels::COMPOSE;
 use shoal_api_types::swarm::{RebalancePlan, RebalanceRequest, RebalanceState, Service, ServiceSpec};
 
 const HELP: &str = "\
-Without a name, every replicated service is rebalanced, except those with one replica and the update order
-stop-first, which may be unable to run twice. One replica moves at a time, and its new task must be
+Without a name, every replicated service is rebalanced, except those of `shoal stack deploy` with one replica
+and the order stop-first, which may be unable to run twice. One replica moves at a time, and its new task must be
 healthy before the old one stops. Replicas with a local volume or a writable mount never move.
 Ctrl-C does not stop the rebalance in progress. A service with the label shoal.rebalance=auto is rebalanced
 automatically when a node joins or becomes available again.
@@ -79,10 +80,11 @@ async fn rebalance(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(code)
 }
 
-/// Whether its updates never run two tasks at once, as a move would.
+/// Whether its updates never run two tasks at once, as a move would. Outside stacks, stop-first is only the default.
 fn is_singleton(spec: &ServiceSpec) -> bool {
     let (mode, update) = (spec.mode.replicated.as_ref(), spec.update_config.as_ref());
-    mode.is_some_and(|mode| mode.replicas.unwrap_or(1) == 1)
+    spec.labels.contains_key(COMPOSE)
+        && mode.is_some_and(|mode| mode.replicas.unwrap_or(1) == 1)
         && update.is_none_or(|update| update.order != "start-first")
 }
 
@@ -139,7 +141,9 @@ mod tests {
         ] {
             let spec =
                 json!({"Mode": {"Replicated": {"Replicas": replicas}}, "UpdateConfig": {"Order": order}});
-            let spec: ServiceSpec = serde_json::from_value(spec).unwrap();
+            let mut spec: ServiceSpec = serde_json::from_value(spec).unwrap();
+            assert!(!is_singleton(&spec));
+            spec.labels.insert(COMPOSE.into(), "true".into());
             assert_eq!(is_singleton(&spec), expected, "{replicas} {order}");
         }
     }
