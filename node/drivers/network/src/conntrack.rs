@@ -24,6 +24,7 @@ const IP_TARGET: u16 = 2;
 const IP6_SOURCE: u16 = 3;
 const IP6_TARGET: u16 = 4;
 const PROTOCOL_NUMBER: u16 = 1;
+const PORT_SOURCE: u16 = 2;
 const PORT_TARGET: u16 = 3;
 /// So that one write stays small.
 const DELETES_PER_REQUEST: usize = 256;
@@ -99,9 +100,27 @@ pub(crate) fn forget_stale_udp(
     Ok(())
 }
 
+/// Deletes the TCP flows that lead to these addresses, and returns both ends of each as its client sees them.
+pub(crate) fn forget_tcp_to(
+    socket: &mut Socket,
+    targets: &BTreeSet<IpAddr>,
+) -> Result<BTreeSet<(SocketAddr, SocketAddr)>> {
+    let mut ends = BTreeSet::new();
+    for v6 in BTreeSet::from_iter(targets.iter().map(IpAddr::is_ipv6)) {
+        let family = if v6 { libc::AF_INET6 } else { libc::AF_INET };
+        forget_of(socket, family as u8, |flow| {
+            let is_meant = flow.protocol == Protocol::Tcp.number() && targets.contains(&flow.answered_by);
+            ends.extend(is_meant.then_some((flow.client, flow.asked)));
+            is_meant
+        })?;
+    }
+    Ok(ends)
+}
+
 /// A connection as the kernel remembers it.
 struct Connection {
     protocol: u8,
+    client: SocketAddr,
     /// What its first packet was sent to.
     asked: SocketAddr,
     /// Where rules led it, or the same.
@@ -117,13 +136,14 @@ impl Connection {
         );
         let protocol = original.nested(TUPLE_PROTOCOL)?;
         // Control messages have no ports.
-        let port = protocol.get(PORT_TARGET).and_then(|port| port.try_into().ok());
+        let port = |kind| {
+            let port = protocol.get(kind).and_then(|port| port.try_into().ok());
+            port.map_or(0, u16::from_be_bytes)
+        };
         Some(Connection {
             protocol: *protocol.get(PROTOCOL_NUMBER)?.first()?,
-            asked: SocketAddr::new(
-                address(original, IP_TARGET, IP6_TARGET)?,
-                port.map_or(0, u16::from_be_bytes),
-            ),
+            client: SocketAddr::new(address(original, IP_SOURCE, IP6_SOURCE)?, port(PORT_SOURCE)),
+            asked: SocketAddr::new(address(original, IP_TARGET, IP6_TARGET)?, port(PORT_TARGET)),
             answered_by: address(reply, IP_SOURCE, IP6_SOURCE)?,
         })
     }
@@ -148,7 +168,7 @@ fn forget_where(families: [bool; 2], meant: impl Fn(&Connection) -> bool) -> Res
     Ok(count)
 }
 
-fn forget_of(socket: &mut Socket, family: u8, meant: impl Fn(&Connection) -> bool) -> Result<usize> {
+fn forget_of(socket: &mut Socket, family: u8, mut meant: impl FnMut(&Connection) -> bool) -> Result<usize> {
     let head = [family, 0, 0, 0];
     let build = |request: &mut Request| {
         request.begin(GET, 0, &head);

@@ -6,16 +6,20 @@ use shoal_tests_harness::{Host, eventually};
 use std::net::UdpSocket;
 use std::time::Duration;
 
-/// Binds a socket in the network namespace of the service's running container.
-fn socket_in(host: &Host, service: &str, port: u16) -> UdpSocket {
+/// Runs `open` in the network namespace of the service's running container.
+pub fn within_service<T: Send>(host: &Host, service: &str, open: impl FnOnce() -> T + Send) -> T {
     let filter = format!("label=com.docker.swarm.service.name={service}");
     let id = host.docker_ok(&["ps", "-q", "--filter", &filter]);
     let pid = host.docker_ok(&["inspect", "-f", "{{.State.Pid}}", &id]);
     let netns = std::fs::File::open(format!("/proc/{pid}/ns/net")).expect("a network namespace");
-    let socket = host.within(|| {
+    host.within(|| {
         nix::sched::setns(netns, nix::sched::CloneFlags::CLONE_NEWNET).expect("the container's network");
-        UdpSocket::bind(("0.0.0.0", port)).expect("a socket")
-    });
+        open()
+    })
+}
+
+fn socket_in(host: &Host, service: &str, port: u16) -> UdpSocket {
+    let socket = within_service(host, service, || UdpSocket::bind(("0.0.0.0", port))).expect("a socket");
     socket
         .set_read_timeout(Some(Duration::from_millis(100)))
         .expect("a timeout");

@@ -2,6 +2,7 @@
 //! about, however many others there are.
 
 use super::balance::{Leads, Target, Vip};
+use super::departures::{Departed, Departures};
 use super::down;
 use super::entries::{Entries, Mac};
 use super::ingress::Ingress;
@@ -100,6 +101,11 @@ impl Layout {
     /// Lists the paths to other nodes. Reads all entries.
     pub fn paths(&self) -> Paths {
         Paths::of(&self.me, &self.plan, Known(&self.network_entries))
+    }
+
+    /// Lists, by network, the tasks that have gone since `seen` was last passed. Reads all entries.
+    pub fn departed(&self, seen: &mut Departures) -> BTreeMap<String, Departed> {
+        seen.take(&self.me, &self.plan, Known(&self.network_entries))
     }
 
     /// Whether the managers have this node's data path on record as broken.

@@ -15,6 +15,7 @@
 //! Pure. `node/drivers/network` applies the plan to the kernel; `node/host/networks` calls both.
 
 mod balance;
+mod departures;
 mod down;
 mod entries;
 mod findings;
@@ -35,6 +36,7 @@ mod tunnel;
 mod verdicts;
 
 pub use balance::{Balance, Target, Vip};
+pub use departures::{Departed, Departures};
 pub use down::REPORT_BYTES_MAX;
 pub use findings::Findings;
 pub use ingress::{Ingress, Peer};

@@ -492,3 +492,39 @@ fn a_bare_kernel_is_no_evidence_of_living_tasks() {
         ["10.0.0.2"]
     );
 }
+
+#[test]
+fn a_task_departs_once_when_it_is_given_up_or_its_entry_goes() {
+    let (mut entries, mut seen) = (network_entries(), Departures::default());
+    let mut departed = |entries: &BTreeMap<String, NetworkEntry>| {
+        let layout = Layout::of("abcdef01", &NodeId::from("n1"), shared(entries));
+        layout.departed(&mut seen).remove("mesh")
+    };
+    let only = |task| {
+        Some(Departed {
+            tasks: [ip(task)].into(),
+            services: [ip("10.0.1.2")].into(),
+        })
+    };
+    assert_eq!(departed(&entries), None, "t3 may be draining");
+
+    for entry in entries.values_mut() {
+        match entry {
+            NetworkEntry::Peer(peer) => peer.lost = peer.node.as_str() == "n2",
+            NetworkEntry::Endpoint(task) if task.task.as_str() == "t2" => {
+                (task.live, task.fallback) = (false, true)
+            }
+            _ => {}
+        }
+    }
+    assert_eq!(departed(&entries), only("10.0.1.13"), "t2 is still wanted");
+    assert_eq!(departed(&entries), None);
+
+    entries.remove("e/t2");
+    entries.remove("e/t3");
+    assert_eq!(departed(&entries), only("10.0.1.12"));
+
+    entries.remove("e/t1");
+    entries.insert("e/t4".into(), task("t4", "n1", 11, true));
+    assert_eq!(departed(&entries), None, "the address has a new task");
+}

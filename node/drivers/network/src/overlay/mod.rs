@@ -55,7 +55,7 @@ pub use interface::InterfaceSettings;
 pub use path_mtu::measure_paths;
 pub use port_probe::PortProbe;
 pub use probe::send_probes;
-pub use reset::reset_connections;
+pub use reset::{reset_connections, reset_stranded};
 
 /// The overlay half of the namespace that opened this (the daemon's).
 #[derive(Debug)]

@@ -8,9 +8,12 @@ use crate::table::NetworkTable;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
+use shoal_node_core_network::netplan::Protocol;
 use shoal_node_core_network::overlay::{Attachment, Balance, Changes, OverlayPlan, Target};
-use shoal_node_drivers_network::overlay::{Inside, InterfaceSettings, answer_over, reset_connections};
-use shoal_node_drivers_network::{Error as DriverError, Netns};
+use shoal_node_drivers_network::overlay::{
+    Inside, InterfaceSettings, answer_over, reset_connections, reset_stranded,
+};
+use shoal_node_drivers_network::{Error as DriverError, Netns, conntrack};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -125,6 +128,42 @@ impl OverlayNetworks {
             own.ip() == on.address && ports.contains(&own.port()) && subnet.contains(&other.ip())
         };
         reset_connections(&rules.netns, is_chosen).map_err(Error::internal)
+    }
+
+    /// Ends the connections with the tasks that have gone since the last call. Blocks.
+    pub(super) fn reset_stranded(&self, plan: &OverlayPlan) {
+        let (departed, containers) = {
+            let now = &mut *self.0.inner.overlay.now.lock();
+            let Some(layout) = &now.layout else { return };
+            (layout.departed(&mut now.departures), now.inside.clone())
+        };
+        for (network, gone) in &departed {
+            // A visitor's next packet then reaches another task, which resets the connection.
+            if plan
+                .ingress
+                .as_ref()
+                .is_some_and(|ingress| ingress.network == *network)
+            {
+                if let Err(error) = conntrack::forget(Protocol::Tcp, &gone.tasks) {
+                    tracing::warn!(%error, "could not end published connections to tasks that are gone");
+                }
+                continue;
+            }
+            for (container, rules) in containers
+                .iter()
+                .filter(|(_, rules)| rules.networks.contains(network))
+            {
+                match reset_stranded(&rules.netns, gone) {
+                    Ok(0) => {}
+                    Ok(count) => {
+                        tracing::info!(%container, count, "reset connections with tasks that are gone")
+                    }
+                    Err(error) => {
+                        tracing::warn!(%container, %error, "could not reset connections with tasks that are gone")
+                    }
+                }
+            }
+        }
     }
 }
 

@@ -22,8 +22,8 @@ use container_rules::ContainerRules;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_network::overlay::{
-    self, Attachment, Changes, EndpointEntry, Findings, Layout, Monitor, NetworkUpdate, OverlayPlan, Paths,
-    Stalls,
+    self, Attachment, Changes, Departures, EndpointEntry, Findings, Layout, Monitor, NetworkUpdate,
+    OverlayPlan, Paths, Stalls,
 };
 use shoal_node_drivers_network::Error as DriverError;
 use shoal_node_drivers_network::overlay::{Overlays, Port};
@@ -78,6 +78,7 @@ struct Current {
     monitor: Monitor,
     stalls: Stalls,
     findings: Findings,
+    departures: Departures,
     /// Computed from the layout on demand.
     paths: Option<Arc<Paths>>,
 }
@@ -174,6 +175,9 @@ impl OverlayNetworks {
         };
         if done.is_err() {
             state.now.lock().stale = true;
+        }
+        if changes.is_none() {
+            self.reset_stranded(&plan);
         }
         // After the networks are in the table.
         table.put_names(changes.as_ref());

@@ -7,7 +7,7 @@ use shoal_tests_harness::eventually;
 use std::time::Duration;
 
 /// Creates the service `web` on the last host, and leaves it free to run on the others.
-fn create_on_last_host(c: &Cluster, replicas: usize, options: &str) {
+pub(super) fn create_on_last_host(c: &Cluster, replicas: usize, options: &str) {
     let set_others = |availability: &str| {
         for number in 1..c.hosts.len() {
             let line = format!("node update --availability {availability} host{number}");
@@ -19,7 +19,7 @@ fn create_on_last_host(c: &Cluster, replicas: usize, options: &str) {
     set_others("active");
 }
 
-fn unplug_worker(c: &Cluster) {
+pub(super) fn unplug_worker(c: &Cluster) {
     c.world.set_link(&c.hosts[1], false);
     eventually("the worker is down", LIMIT, || {
         (ok(&c.hosts[0], "node inspect -f {{.Status.State}} host2") == "down").then_some(())

@@ -11,6 +11,7 @@ mod lost_replicas;
 mod node_fault;
 mod processes;
 mod returning;
+mod stranded;
 mod undisturbed;
 mod unresponsive;
 mod without_managers;
