@@ -13,12 +13,13 @@ use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
 pub trait ReplicaMoves: Send + Sync {
     /// Returns the move in progress if it has the same target.
     async fn move_replica(&self, service: &str, request: MoveRequest) -> Result<MoveStatus>;
-    async fn cancel_move(&self, service: &str, slot: u64) -> Result<MoveStatus>;
+    /// `force` gives up a node that is down, after the target has taken over.
+    async fn cancel_move(&self, service: &str, slot: u64, force: bool) -> Result<MoveStatus>;
     /// Moves all data on the node that a service needs, or none.
     async fn evacuate_node(&self, node: &str, force: bool) -> Result<Vec<MoveStatus>>;
     /// Moves the copy on `node`, with the services that use it and their other volumes.
     async fn move_volume(&self, name: &str, node: &str, target: &str, force: bool) -> Result<MoveStatus>;
-    async fn cancel_volume_move(&self, name: &str, node: &str) -> Result<MoveStatus>;
+    async fn cancel_volume_move(&self, name: &str, node: &str, force: bool) -> Result<MoveStatus>;
     /// Those in progress, and those of the last hour.
     async fn list_moves(&self) -> Result<Vec<MoveStatus>>;
     /// The replicas and jobs that can run only on the node, because it has their data.

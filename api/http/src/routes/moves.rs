@@ -41,7 +41,11 @@ async fn cancel_move(State(api): Api, Path(id): Path<String>, params: Params) ->
     let slot = params.get("slot").parse();
     let slot = slot.map_err(|_| Error::invalid("missing or invalid parameter: slot"))?;
     Ok(reply::json(
-        &api.swarm.control()?.moves()?.cancel_move(&id, slot).await?,
+        &api.swarm
+            .control()?
+            .moves()?
+            .cancel_move(&id, slot, params.flag("force"))
+            .await?,
     ))
 }
 
@@ -86,7 +90,10 @@ async fn cancel_volume_move(State(api): Api, params: Params) -> Answer {
     let (name, node) = (required(&params, "name")?, required(&params, "node")?);
     let control = api.swarm.control()?;
     Ok(reply::json(
-        &control.moves()?.cancel_volume_move(&name, &node).await?,
+        &control
+            .moves()?
+            .cancel_volume_move(&name, &node, params.flag("force"))
+            .await?,
     ))
 }
 

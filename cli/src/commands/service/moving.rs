@@ -47,8 +47,11 @@ pub fn args(c: Command, target: &'static str) -> Command {
             .required_unless_present("cancel"),
     )
     .arg(
-        switch("cancel", "Undo a move whose new task has not started yet")
-            .conflicts_with_all(["node", "force"]),
+        switch(
+            "cancel",
+            "Undo a move whose new task has not started yet, or with --force one whose target is down",
+        )
+        .conflicts_with("node"),
     )
     .arg(switch("detach", "Do not wait for the end of the move").short('d'))
     .arg(force())
@@ -83,7 +86,7 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             s.client
                 .json(
                     Method::DELETE,
-                    &query(&path, &[("slot", &slot.to_string())]),
+                    &query(&path, &[("slot", &slot.to_string()), ("force", flag(m, "force"))]),
                     Body::Empty,
                 )
                 .await?
@@ -97,7 +100,12 @@ pub async fn report(s: &Session, m: &ArgMatches, status: MoveStatus) -> Result<u
     if m.get_flag("detach") {
         println!("{}: {}", status.replica, describe(&status));
     } else if m.get_flag("cancel") {
+        let has_moved = status.phase == MovePhase::Cleaning;
         let ended = follow(s, status).await?;
+        if has_moved && ended.phase.is_over() {
+            println!("{}: stays on {}", ended.replica, ended.target);
+            return Ok(0);
+        }
         if (MovePhase::Starting..=MovePhase::Done).contains(&ended.phase) {
             bail!(
                 "could not cancel the move of {}: {} had already taken over, and may have newer data",

@@ -152,7 +152,7 @@ pub static RULES: &[Rule] = &[
     post("/shoal/volume-records/moves", "volume", "move", Admin).served(Leader)
         .doc("name node target force", "[moves a volume with its group](../deploy/volumes.md#move-data-to-another-node)"),
     delete("/shoal/volume-records/moves", "volume", "cancel-move", Admin).served(Leader)
-        .doc("name", "cancels a volume's move"),
+        .doc("name force", "cancels a volume's move"),
     post("/shoal/volume-records/release", "volume", "release", Admin).served(Leader)
         .doc("name node", "releases that copy, or without `node` all copies"),
     post("/shoal/transfers/step", "transfer", "step", Admin).for_nodes()
@@ -210,7 +210,7 @@ pub static RULES: &[Rule] = &[
     post("/shoal/services/{id}/move", "service", "move", Admin).served(Leader)
         .doc("", "[moves a replica with its volumes](../deploy/volumes.md#move-data-to-another-node). Takes `Slot`, `Node` and `Force`; `explain` reports it under `Moves`"),
     delete("/shoal/services/{id}/move", "service", "cancel-move", Admin).served(Leader)
-        .doc("slot", "cancels a replica's move"),
+        .doc("slot force", "cancels a replica's move"),
     get("/shoal/standbys", "standby", "list", Viewer).reply(List).served(Leader).shows(&shapes::STANDBY)
         .doc("", "lists the [standby copies](../operate/standby.md); `explain` has a service's under `Standbys`"),
     post("/shoal/services/{id}/promote", "service", "promote", Admin).served(Leader)

@@ -114,7 +114,10 @@ pub(crate) fn home(state: &State, task: &Task) -> Option<NodeId> {
         let may_run = occupies(other) && other.stop_reason != Some(StopReason::NodeCondition);
         other.slot == task.slot && (may_run || other.status.container.is_some())
     });
-    let last = earlier.max_by(|a, b| by_age(a, b)).map(|last| &last.node_id);
+    let last = earlier.max_by(|a, b| by_age(a, b));
+    let last = last
+        .filter(|last| !crate::moves::is_given_up(state, last))
+        .map(|last| &last.node_id);
     let node = state.node(last.or_else(|| crate::data::last_node(state, task))?)?;
     (!is_ruled_out(node, task)).then(|| node.id.clone())
 }

@@ -37,7 +37,7 @@ impl ReplicaMoves for Control {
         .await
     }
 
-    async fn cancel_move(&self, service: &str, slot: u64) -> Result<MoveStatus> {
+    async fn cancel_move(&self, service: &str, slot: u64, force: bool) -> Result<MoveStatus> {
         self.change_moves(|state, all| {
             let service = find_service(state, service)?;
             let refused = |why| {
@@ -48,7 +48,7 @@ impl ReplicaMoves for Control {
             };
             Ok(moves::status(
                 state,
-                &moves::cancel(state, all, &service.id, slot).map_err(refused)?,
+                &moves::cancel(state, all, &service.id, slot, force).map_err(refused)?,
             ))
         })
         .await
@@ -91,10 +91,10 @@ impl ReplicaMoves for Control {
         .await
     }
 
-    async fn cancel_volume_move(&self, name: &str, node: &str) -> Result<MoveStatus> {
+    async fn cancel_volume_move(&self, name: &str, node: &str, force: bool) -> Result<MoveStatus> {
         self.change_moves(|state, all| {
             let refused = |why| Error::conflict(format!("could not cancel the move of {node}/{name}: {why}"));
-            let moving = moves::cancel_volume(state, all, name, &self.find_node(state, node)?.id);
+            let moving = moves::cancel_volume(state, all, name, &self.find_node(state, node)?.id, force);
             Ok(moves::status(state, &moving.map_err(refused)?))
         })
         .await

@@ -5,8 +5,8 @@ use crate::containers::ANONYMOUS;
 use shoal_api_types::backup::{DataProtection, DataStatus, ListedKind, ListedVersion};
 use shoal_api_types::event::STACK;
 use shoal_api_types::volume::Volume;
-use shoal_node_core_cluster::data;
 use shoal_node_core_cluster::volumes::records;
+use shoal_node_core_cluster::{data, moves};
 use shoal_raft_objects::{CopyState, Node, VolumeStorage};
 use shoal_raft_store::State;
 
@@ -21,6 +21,12 @@ pub(super) fn outdated(facts: &Facts, items: &[String]) -> Vec<String> {
             .filter(|node| has_former(facts, node, name))
         {
             let node = node.display_name();
+            if let Some(remedy) = moves::remedy(&facts.state, name) {
+                all.push(format!(
+                    "{node} has a former copy of {name}, which is being moved: {remedy}"
+                ));
+                continue;
+            }
             all.push(format!(
                 "{node} has the former copy of {name}, perhaps with writes that no version has: to return to it, stop its services and \
                  run `shoal volume use {node}/{name}`"

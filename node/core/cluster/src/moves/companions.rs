@@ -3,10 +3,10 @@
 //! A companion has no standby. It is evicted when the leading replica stops, and the orchestrator replaces its task as after a
 //! drain. The new task is held until the records name the node that has the data.
 
-use super::all;
 use super::plan::takes;
+use super::{all, outage};
 use crate::draft::Draft;
-use crate::replacement::{version, withdraw};
+use crate::replacement::{order, version, withdraw};
 use crate::task::{self, by_age, ended_by_itself, is_assigned, is_desired, is_wanted, occupies};
 use crate::volumes::{self, Affinity};
 use shoal_api_types::labels::ServiceOptions;
@@ -93,9 +93,9 @@ fn needs_moved_data(state: &State, moving: &ReplicaMove, task: &Task) -> bool {
     names.any(|name| takes(moving, &name.at(state, &moving.source), &moving.source))
 }
 
-/// Replaces the tasks that were lost with a removed target, whatever their restart policy says.
+/// Replaces the tasks that were lost with a target that was given up, whatever their restart policy says.
 pub(super) fn bring_back(draft: &mut Draft<'_>, moving: &ReplicaMove, ids: &mut dyn IdSource) {
-    if draft.state().node(&moving.target).is_some() {
+    if draft.state().node(&moving.target).is_some() && !outage::is_abandoned(moving) {
         return;
     }
     for companion in &moving.companions {
@@ -107,21 +107,25 @@ pub(super) fn bring_back(draft: &mut Draft<'_>, moving: &ReplicaMove, ids: &mut 
             .filter(|task| task.desired < TaskState::Remove && task.job_iteration.is_none())
             .partition(|task| is_assigned(task) && task.node_id == moving.target);
         let last = lost.iter().max_by(|a, b| by_age(a, b));
+        let mut successor = None;
         if let Some(last) = last.filter(|last| !ended_by_itself(last))
             && !others.iter().any(|task| is_wanted(task))
         {
             let own = version::after(draft.state(), &service, last);
-            let new = task::new(
+            successor = Some(task::new(
                 own.as_ref().unwrap_or(&service),
                 last.slot,
                 NodeId::default(),
                 draft.wall,
                 ids,
-            );
-            draft.create_task(new);
+            ));
         }
         for task in &lost {
             withdraw(draft, task, StopReason::Moved);
+        }
+        if let Some(mut new) = successor {
+            order::hold_back(draft.state(), &mut new);
+            draft.create_task(new);
         }
     }
 }

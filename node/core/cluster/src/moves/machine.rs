@@ -1,7 +1,7 @@
 //! The changes of phase, and what each phase does to the replica's tasks.
 
 use super::replica::{Replica, members};
-use super::{companions, handover, target};
+use super::{companions, handover, outage, target};
 use crate::draft::Draft;
 use crate::orchestrator::Slot;
 use crate::replacement::{confirm, request, version, withdraw};
@@ -92,9 +92,14 @@ fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica,
                 create(draft, true);
             }
         }
-        Resuming if moving.outcome.is_none() => {
+        Resuming if moving.outcome.is_none() || has_abandoned_tasks(draft.state(), moving) => {
             companions::bring_back(draft, moving, ids);
-            // Left by a target that was removed. They must not start on the locked original, nor show where the data is.
+            // Left by a target that was given up. They must not start on the locked original, nor show where the data is.
+            if outage::is_abandoned(moving) {
+                for task in outage::tasks_on_target(draft.state(), moving) {
+                    withdraw(draft, &task, Moved);
+                }
+            }
             let is_stray = |task: &&Arc<Task>| match is_assigned(task) {
                 true => task.node_id == moving.target && draft.state().node(&moving.target).is_none(),
                 false => task.node_id.is_empty(),
@@ -111,6 +116,10 @@ fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica,
             .for_each(|task| withdraw(draft, task, Moved)),
         _ => {}
     }
+}
+
+fn has_abandoned_tasks(state: &State, moving: &ReplicaMove) -> bool {
+    outage::is_abandoned(moving) && !outage::tasks_on_target(state, moving).is_empty()
 }
 
 struct Machine<'a> {
@@ -138,17 +147,33 @@ impl Machine<'_> {
             Starting if no_target && self.moving.cancelled => {
                 self.give_up(Resuming, "it was cancelled after its target was removed".into())
             }
+            Starting if self.moving.cancelled => {
+                if outage::check_cancel(self.view, self.moving, true).is_ok() {
+                    return self.give_up(Resuming, outage::ABANDONED.into());
+                }
+                // The target has returned, or the original is gone. The choice must not apply to a later outage.
+                self.moving.cancelled = false;
+                self.starting()
+            }
             Cleaning if no_target => self.keep_original("the target was removed"),
             Starting => self.starting(),
             Cleaning if succeeded || no_source => Some(Done),
+            Cleaning if self.moving.cancelled => self.keep_original("it was cancelled while a node was down"),
             Cleaning => self.keep_original(&self.failure()?),
             Resuming | Discarding if self.failure().is_some() => Some(self.refused_undo()),
+            Resuming if has_abandoned_tasks(self.view, self.moving) => None,
+            Resuming if no_source && outage::is_abandoned(self.moving) => {
+                self.give_up(Failed, "the source was removed".into())
+            }
             Resuming if no_source => self.give_up(Discarding, "the source was removed".into()),
             Resuming => {
                 let is_back = self.replica.wanted_others().next().is_some()
                     || self.view.service(&self.moving.service).is_none();
                 let next = if self.moving.error.is_empty() {
                     Preparing
+                } else if outage::is_abandoned(self.moving) {
+                    // The target's copy may have writes, and stays as an outdated one.
+                    Failed
                 } else {
                     Discarding
                 };

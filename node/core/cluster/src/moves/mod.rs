@@ -13,7 +13,7 @@
 //! each phase's work on the nodes while [`has_work`], and stores its outcome with [`report`].
 //!
 //! The task on the target, the standby, is created early so that it holds its resources, image and container. The orchestrator
-//! does not see it, and so cannot start it, before `Starting`. From there only a user who has removed the target can go back.
+//! does not see it, and so cannot start it, before `Starting`. From there only a user can go back, if the target is lost.
 //! As a second guard the nodes lock the volumes: the source's from `Syncing` on, the target's until `Activating`. They also note
 //! the end of that phase. An undo that finds the note fails, and the move continues with `Starting`.
 //!
@@ -27,6 +27,7 @@ mod drain_plan;
 mod folders;
 mod handover;
 mod machine;
+mod outage;
 mod plan;
 mod replica;
 mod status;
@@ -37,6 +38,8 @@ pub use drain::{bound_replicas, containers_with_volumes, evacuate};
 pub use drain_plan::plan_drain;
 pub use folders::enclosing;
 pub(crate) use machine::advance;
+pub use outage::remedy;
+pub(crate) use outage::{advice, gives_up_target, is_given_up};
 pub use plan::{cancel, cancel_volume, request, request_volume, source_of, survey_query};
 pub use status::{status, statuses};
 pub(crate) use target::{check_external, check_fit};
@@ -107,9 +110,8 @@ pub fn is_undo_in_doubt(state: &State, moving: &ReplicaMove) -> bool {
         let original = records::get(state, &volume.source, &moving.source);
         original.is_some_and(|copy| !matches!(copy.state, CopyState::Current | CopyState::Found))
     };
-    let is_given_up = moving.cancelled && state.node(&moving.target).is_none();
     matches!(moving.phase, MovePhase::Resuming | MovePhase::Discarding)
-        && !is_given_up
+        && !gives_up_target(state, moving)
         && !moving.volumes.iter().any(is_replaced)
 }
 
@@ -145,6 +147,14 @@ fn includes_replica(moving: &ReplicaMove, service: &ServiceId, slot: u64) -> boo
     let mut companions = moving.companions.iter();
     (&moving.service, moving.slot) == (service, slot)
         || companions.any(|companion| (&companion.service, companion.slot) == (service, slot))
+}
+
+/// The latest move in progress that has a volume or path of this name on either node.
+pub(crate) fn of_volume<'a>(state: &'a State, name: &str) -> Option<&'a ReplicaMove> {
+    all(state).iter().rfind(|moving| {
+        let mut volumes = moving.volumes.iter().chain(&moving.uncopied);
+        !moving.phase.is_over() && volumes.any(|volume| volume.source == name || volume.target == name)
+    })
 }
 
 pub(crate) fn is_moving(state: &State, service: &ServiceId) -> bool {

@@ -2,7 +2,7 @@
 
 use super::cargo::cargo;
 use super::replica::Replica;
-use super::{folders, home, includes_replica, pinned_node, target};
+use super::{folders, home, includes_replica, outage, pinned_node, target};
 use crate::data::{Member, Site, wanted_task};
 use crate::orchestrator::{is_dirty, rebalance, update};
 use crate::task::is_assigned;
@@ -272,8 +272,11 @@ pub fn cancel(
     moves: &mut [ReplicaMove],
     service: &ServiceId,
     slot: u64,
+    force: bool,
 ) -> Result<ReplicaMove, String> {
-    cancel_last(state, moves, |moving| includes_replica(moving, service, slot))
+    cancel_last(state, moves, force, |moving| {
+        includes_replica(moving, service, slot)
+    })
 }
 
 pub fn cancel_volume(
@@ -281,23 +284,20 @@ pub fn cancel_volume(
     moves: &mut [ReplicaMove],
     name: &str,
     source: &NodeId,
+    force: bool,
 ) -> Result<ReplicaMove, String> {
-    cancel_last(state, moves, |moving| takes(moving, name, source))
+    cancel_last(state, moves, force, |moving| takes(moving, name, source))
 }
 
 fn cancel_last(
     state: &State,
     moves: &mut [ReplicaMove],
+    force: bool,
     is_meant: impl Fn(&ReplicaMove) -> bool,
 ) -> Result<ReplicaMove, String> {
     let moving = moves.iter_mut().rfind(|m| is_meant(m) && !m.phase.is_over());
     let moving = moving.ok_or("it is not moving")?;
-    let is_copy_lost = moving.phase == MovePhase::Starting && state.node(&moving.target).is_none();
-    if (MovePhase::Activating..=MovePhase::Cleaning).contains(&moving.phase) && !is_copy_lost {
-        return Err(
-            "the target has taken over and may have newer data: move the replica again, or if that node is lost, remove it first".into(),
-        );
-    }
+    outage::check_cancel(state, moving, force)?;
     moving.cancelled = true;
     Ok(moving.clone())
 }

@@ -1,7 +1,7 @@
 //! A move as users see it.
 
-use super::companions;
 use super::replica::Replica;
+use super::{companions, outage};
 use crate::task::{by_age, ended_by_itself, is_assigned, is_wanted};
 use shoal_api_types::swarm::MoveStatus;
 use shoal_raft_objects::MovePhase::*;
@@ -41,7 +41,8 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
     let companions: Vec<_> = companions.collect();
     let runs = (moving.slot == 0 || replica.tasks().any(is_running))
         && companions.iter().all(|task| !is_wanted(task) || is_running(task));
-    let message = match moving.phase {
+    let is_target_down = outage::is_down(state, &moving.target);
+    let mut message = match moving.phase {
         Preparing => format!("creating the volumes on {target}"),
         Fetching => format!("preparing the image and the container on {target}"),
         Copying => match companions::running_job(state, moving).filter(|_| moving.awaits_job_since.is_some())
@@ -53,10 +54,9 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
         Stopping => format!("stopping the task on {source}"),
         Syncing => "copying the last changes".into(),
         Activating => format!("unlocking the copy on {target}"),
-        Starting if state.node(&moving.target).is_none() => format!(
-            "the target was removed; `shoal {} move --cancel` goes back to the older data on {source}",
-            if moving.slot == 0 { "volume" } else { "service" }
-        ),
+        Starting if state.node(&moving.target).is_none() => "the target was removed".into(),
+        Starting if is_target_down && moving.cancelled => outage::going_back(state, moving),
+        Starting if is_target_down => format!("{target} is down"),
         Starting if runs => format!("running on {target}; verifying that the task is stable"),
         Starting => format!("starting the task on {target}"),
         Cleaning if moving.volumes.iter().any(super::folders::is_path) => {
@@ -67,9 +67,13 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
         Done => format!("moved from {source} to {target}"),
         Resuming => format!("starting the replica on {source} again"),
         Discarding => format!("undoing the preparations on {target}"),
+        Failed if outage::is_abandoned(moving) => {
+            format!("went back to {source}; the copy on {target} is kept as outdated")
+        }
         Failed => format!("the move from {source} to {target} has failed"),
     };
-    let waits = moving.phase == Fetching || (moving.phase == Starting && !runs);
+    let is_ending = moving.cancelled && matches!(moving.phase, Starting | Cleaning);
+    let waits = moving.phase == Fetching || (moving.phase == Starting && !runs && !is_ending);
     let troubled = replica.tasks().chain(companions).filter(|task| {
         let has_failed = ended_by_itself(task) && task.meta.entered >= moving.since;
         waits && task.node_id != moving.source && (has_failed || (is_wanted(task) && !is_assigned(task)))
@@ -80,6 +84,13 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
             TaskState::Complete => "the task has exited",
             _ => &task.status.err,
         });
+    let error = error.unwrap_or(&moving.error);
+    // A task that waits has it in its error.
+    if let Some(way) =
+        outage::way_out(state, moving).filter(|way| !is_ending && !error.contains(way.as_str()))
+    {
+        message = format!("{message}; {way}");
+    }
     MoveStatus {
         id: moving.id.clone(),
         service_id: match moving.companions.first() {
@@ -111,6 +122,6 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
         copied_bytes: moving.copied_bytes,
         total_bytes: moving.total_bytes,
         downtime: moving.downtime,
-        error: error.unwrap_or(&moving.error).to_owned(),
+        error: error.to_owned(),
     }
 }

@@ -205,7 +205,9 @@ fn set_owner(record: &mut Standby, node: NodeId) {
 /// Begins an epoch on the node that has the volumes now. Only a move has brought all writes there.
 fn follow_volumes(state: &State, record: &mut Standby, node: NodeId) {
     let is_moved = !owner_reports(record, &BROKEN)
-        && moves_of(state, record).any(|moving| moving.source == node || moving.target == node);
+        && moves_of(state, record).any(|moving| {
+            moving.target == node || (moving.source == node && !moves::gives_up_target(state, moving))
+        });
     set_owner(record, node);
     if !is_moved {
         record.replaced = record.epoch;

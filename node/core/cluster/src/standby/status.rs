@@ -304,7 +304,10 @@ pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
         .standbys_of_service(name)
         .filter(|record| tasks::is_member(record, task));
     let mut ways: Vec<String> = own.filter_map(|record| progress(state, record)).take(1).collect();
-    if state
+    // A promotion ends a move, but a restore waits for it.
+    if let Some(way) = crate::moves::advice(state, task) {
+        ways.push(way);
+    } else if state
         .service(&task.service_id)
         .is_some_and(|service| service.spec.labels.contains_key(BACKUP))
         || state

@@ -51,6 +51,10 @@ impl Binding {
         let volume = name.shown(first);
         let text = match (first, ids.first().and_then(|id| records::get(state, &volume, id))) {
             (Some(node), _) => format!("volume {volume} is on {}{more}", node.display_name()),
+            // The commands below are refused until the move has ended.
+            (None, Some(record)) if records::is_moving(state, &volume) => {
+                format!("volume {volume} is on a removed node ({})", record.hostname)
+            }
             (None, Some(record)) => match rejoined::question(state, record) {
                 Some(question) => format!("volume {volume} was on {}, but {question}", record.hostname),
                 None => format!(

@@ -57,12 +57,7 @@ pub(crate) fn users<'a>(state: &'a State, copy: &'a Volume) -> impl Iterator<Ite
 }
 
 pub(super) fn is_moving(state: &State, name: &str) -> bool {
-    let moves = crate::moves::all(state)
-        .iter()
-        .filter(|moving| !moving.phase.is_over());
-    moves
-        .flat_map(|moving| moving.volumes.iter().chain(&moving.uncopied))
-        .any(|volume| volume.source == name || volume.target == name)
+    crate::moves::of_volume(state, name).is_some()
 }
 
 /// The write that stores `record`, unless it is stored already.
@@ -379,8 +374,8 @@ fn check_idle<'a>(
     name: &str,
     copies: impl Iterator<Item = &'a Arc<Volume>>,
 ) -> Result<(), String> {
-    if is_moving(state, name) {
-        return Err("it is being moved: wait for that, or cancel the move".into());
+    if let Some(remedy) = crate::moves::remedy(state, name) {
+        return Err(format!("it is being moved: {remedy}"));
     }
     crate::standby::check_settled(state, name)?;
     super::restore_hold::check_data(state, name)?;

@@ -287,10 +287,10 @@ impl<'a> Restore<'a> {
         self.volumes
             .iter()
             .try_for_each(|name| crate::standby::check_settled(state, name))?;
-        if let Some(name) = self.volumes.iter().find(|name| records::is_moving(state, name)) {
-            return Err(format!(
-                "volume {name} is being moved: wait for that, or cancel the move"
-            ));
+        for name in self.volumes.iter() {
+            if let Some(remedy) = crate::moves::remedy(state, name) {
+                return Err(format!("volume {name} is being moved: {remedy}"));
+            }
         }
         let own = self
             .members

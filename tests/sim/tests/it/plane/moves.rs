@@ -82,7 +82,7 @@ impl Model {
                 false,
                 &mut self.world.dice,
             ),
-            None => moves::cancel(&state, &mut all, &service.id, slot),
+            None => moves::cancel(&state, &mut all, &service.id, slot, false),
         }?;
         // As a manager does. A move that no replica leads needs the volume records, which this level turns on.
         let mut cluster = Cluster::clone(state.cluster().unwrap());
@@ -94,6 +94,14 @@ impl Model {
             object: cluster.into(),
         }]);
         Ok(moving)
+    }
+
+    fn force_cancel(&mut self) -> Result<(), String> {
+        let (state, service) = (self.world.state.clone(), self.world.service("db").unwrap());
+        let mut all = moves::all(&state).to_vec();
+        moves::cancel(&state, &mut all, &service.id, 1, true)?;
+        self.world.must(moves::store(&state, all).into_iter().collect());
+        Ok(())
     }
 
     fn tick(&mut self, fault_percent: usize) {
@@ -340,6 +348,49 @@ fn after_the_target_is_removed_only_the_user_goes_back() {
     model.writes.insert(1, model.volumes[&original].writes);
     model.finish();
     assert_eq!(model.containers(), [original]);
+}
+
+#[test]
+fn a_target_that_is_down_is_given_up_only_by_force_and_keeps_its_copy() {
+    const WAY_OUT: &str = "`shoal service move --cancel --force db.1`";
+    let mut model = Model::new(1, "replicas=1");
+    let original = model.containers();
+    model.request(1, Some("n3")).unwrap();
+    model.run_until(|phase| phase == Starting);
+    assert!(model.force_cancel().unwrap_err().contains("has taken over"));
+    model.world.kill("n3");
+    model.command("run 300s");
+    assert_eq!(model.containers(), []);
+
+    let refusal = model.request(1, None).unwrap_err();
+    assert!(
+        refusal.contains(WAY_OUT) && refusal.contains("only cut off"),
+        "{refusal}"
+    );
+    let state = model.world.state.clone();
+    let status = moves::status(&state, &moves::all(&state)[0]);
+    assert!(status.error.contains(WAY_OUT), "{status:?}");
+    assert!(moves::remedy(&state, "data1").unwrap().contains(WAY_OUT));
+
+    model.force_cancel().unwrap();
+    model.writes.insert(1, model.volumes[&original[0]].writes);
+    model.finish();
+    assert_eq!(model.containers(), original);
+    assert_eq!(moves::remedy(&model.world.state, "data1"), None);
+    model.heal();
+    model.finish();
+    assert_eq!((model.containers(), model.volumes.len()), (original, 2));
+}
+
+#[test]
+fn a_target_is_not_given_up_for_a_source_that_is_down_too() {
+    let mut model = Model::new(1, "replicas=1");
+    let source = model.request(1, Some("n3")).unwrap().source;
+    model.run_until(|phase| phase == Starting);
+    model.world.kill("n3");
+    model.world.kill(source.as_str());
+    model.command("run 300s");
+    assert!(model.force_cancel().unwrap_err().contains("lost too"));
 }
 
 #[test]

@@ -222,7 +222,7 @@ impl Model {
     pub fn cancel(&mut self, name: &str) -> Outcome {
         let service = self.world.service(name).ok_or("no such service")?;
         let cancel =
-            |state: &State, all: &mut Vec<_>, _: &mut Dice| moves::cancel(state, all, &service.id, 1);
+            |state: &State, all: &mut Vec<_>, _: &mut Dice| moves::cancel(state, all, &service.id, 1, false);
         self.change_moves((&NodeId::default(), None), cancel).map(drop)
     }
 
