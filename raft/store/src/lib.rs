@@ -18,6 +18,6 @@ mod state;
 mod table;
 
 pub use apply::Outcome;
-pub use released::Release;
+pub use released::{FormerVip, Release};
 pub use state::State;
 pub use table::{Row, Table};

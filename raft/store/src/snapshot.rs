@@ -3,11 +3,11 @@
 //! ```text
 //! chunk  = body, first 8 bytes of sha256(body)
 //! body   = codec::encode(Part)
-//! Part   = Begin { format, applied, clock, released } · Objects([..])* · End { chunks, objects, digest of all bodies }
+//! Part   = Begin { format, applied, clock, released, former_vips } · Objects([..])* · End { chunks, objects, digest of all bodies }
 //! ```
 //! A chunk is closed as soon as it reaches the size asked for, so it exceeds that by at most one object.
 
-use crate::released::{Release, SNAPSHOT_RELEASES_MAX};
+use crate::released::{FormerVip, Release, SNAPSHOT_RELEASES_MAX};
 use crate::state::State;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -39,6 +39,8 @@ enum Part {
         clock: Time,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         released: Vec<Release>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        former_vips: Vec<FormerVip>,
     },
     Objects(Vec<Object>),
     End {
@@ -59,6 +61,7 @@ pub fn encode(state: &State, chunk_bytes: usize) -> impl Iterator<Item = Result<
             .take(SNAPSHOT_RELEASES_MAX)
             .cloned()
             .collect(),
+        former_vips: state.former_vips().cloned().collect(),
         chunk_bytes,
         digest: Sha256::new(),
         chunks: 0,
@@ -72,6 +75,7 @@ struct Encoder<I> {
     applied: u64,
     clock: Time,
     released: Vec<Release>,
+    former_vips: Vec<FormerVip>,
     chunk_bytes: usize,
     digest: Sha256,
     chunks: u64,
@@ -87,6 +91,7 @@ impl<I: Iterator<Item = Object>> Encoder<I> {
                 applied: self.applied,
                 clock: self.clock,
                 released: std::mem::take(&mut self.released),
+                former_vips: std::mem::take(&mut self.former_vips),
             });
         }
         let empty = Part::Objects(Vec::new());
@@ -152,11 +157,13 @@ impl Decoder {
                 applied,
                 clock,
                 released,
+                former_vips,
                 ..
             } if self.chunks == 0 => {
                 self.state.applied = applied;
                 self.state.clock = clock;
                 self.state.released = released.into_iter().collect();
+                self.state.former_vips = former_vips.into_iter().collect();
             }
             Part::Objects(objects) if self.chunks > 0 => {
                 for object in objects {

@@ -1,6 +1,6 @@
 //! All tables together.
 
-use crate::released::Release;
+use crate::released::{FormerVip, Release};
 use crate::table::{Index, Row, Table, TaskIndex};
 use imbl::{OrdMap, OrdSet};
 use shoal_raft_objects::{
@@ -40,6 +40,7 @@ pub struct State {
     pub(crate) standbys_by_service: Index<String, StandbyId>,
     pub(crate) raft_ids: OrdMap<RaftId, NodeId>,
     pub(crate) released: OrdSet<Release>,
+    pub(crate) former_vips: OrdSet<FormerVip>,
 }
 
 /// A kind's table, for code that treats all kinds alike.

@@ -5,10 +5,13 @@ use super::ipv6::Ipv6Addresses;
 use crate::task::is_over;
 use ipnet::Ipv4Net;
 use shoal_node_core_host::task::addresses;
-use shoal_raft_objects::{Attachment, Network, NetworkId, ServiceId, Subnet, Task, network};
+use shoal_raft_objects::{Attachment, Network, NetworkId, Service, ServiceId, Subnet, Task, network};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// More would leave the tasks of a small subnet too few addresses to go round.
+const SPARED_MAX: usize = 64;
 
 /// Addresses whose holder is gone from the state, with the log index at which it went: nodes may still know them.
 #[derive(Clone, Default, Debug)]
@@ -62,8 +65,18 @@ struct Pool {
     reserved: BTreeSet<IpAddr>,
     /// A proxy may still send the requests of these services there.
     withheld: BTreeMap<Ipv4Addr, BTreeSet<ServiceId>>,
+    /// Virtual IPs without a holder, by the name of the service that had them.
+    former: BTreeMap<String, Vacancy>,
+    /// The latest of those. Others get them only if nothing else is free.
+    spared: BTreeSet<Ipv4Addr>,
     ipv6: Ipv6Addresses,
     last: Option<Ipv4Addr>,
+}
+
+struct Vacancy {
+    address: Ipv4Addr,
+    /// It counts as used only because nodes may still know it under that name.
+    is_resting: bool,
 }
 
 impl<'m> Pools<'m> {
@@ -101,6 +114,15 @@ impl<'m> Pools<'m> {
         })?;
         self.quarantine.last.insert(network.id.clone(), address);
         Ok(attachment(network, address, prefix_len, holder))
+    }
+
+    /// The same for a service. It gets the address that its name last had, because clients such as nginx resolve a name only once.
+    pub fn take_virtual(&mut self, network: &Network, service: &Service) -> Result<Attachment, String> {
+        let holder = service.id.as_str();
+        match self.pool(network).take_former(&service.spec.name) {
+            Some((address, prefix_len)) => Ok(attachment(network, address, prefix_len, holder)),
+            None => self.take(network, holder),
+        }
     }
 
     /// The same for a task. It prefers an address that is withheld for its own service, so that updates use up no others.
@@ -285,6 +307,27 @@ fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &N
     if network.spec.ingress {
         reserved.clear();
     }
+    let (mut former, mut spared) = (BTreeMap::new(), BTreeSet::new());
+    // No name resolves on the ingress network.
+    let vips = state
+        .former_vips()
+        .filter(|(_, id, ..)| *id == network.id && !network.spec.ingress);
+    for (released, id, address, name) in vips {
+        let key = (id.clone(), IpAddr::V4(*address));
+        let since = quarantine.resting.get(&key);
+        let has_other_holder = used.contains(address) || since.is_some_and(|since| since > released);
+        if has_other_holder || reserved.contains(&key.1) {
+            continue;
+        }
+        let vacancy = Vacancy {
+            address: *address,
+            is_resting: since.is_some(),
+        };
+        former.insert(name.clone(), vacancy);
+        if spared.len() < SPARED_MAX {
+            spared.insert(*address);
+        }
+    }
     let resting = quarantine.resting.keys();
     for (_, address) in resting.filter(|(id, _)| *id == network.id) {
         used.extend(match address {
@@ -303,6 +346,8 @@ fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &N
         used,
         reserved,
         withheld: BTreeMap::new(),
+        former,
+        spared,
         ipv6,
     }
 }
@@ -333,21 +378,31 @@ fn of<'a>(network: &'a NetworkId, attachments: &'a [Attachment]) -> impl Iterato
 impl Pool {
     /// The next free address behind the last one, round and round: one that was given up is the last to be given again.
     fn take(&mut self) -> Option<(Ipv4Addr, u8)> {
-        let last = self.last.map_or(0, u32::from);
-        let behind = self.ranges.iter().filter_map(|(net, range)| {
-            let from = u32::from(range.network()).max(last.saturating_add(1));
-            self.free(net, range, from)
-        });
-        let found = behind
-            .chain(
-                self.ranges
-                    .iter()
-                    .filter_map(|(net, range)| self.free(net, range, u32::from(range.network()))),
-            )
-            .next()?;
+        let found = self.next(&self.spared).or_else(|| self.next(&BTreeSet::new()))?;
         self.used.insert(found.0);
         self.last = Some(found.0);
         Some(found)
+    }
+
+    fn next(&self, spared: &BTreeSet<Ipv4Addr>) -> Option<(Ipv4Addr, u8)> {
+        let last = self.last.map_or(0, u32::from);
+        let behind = self.ranges.iter().filter_map(|(net, range)| {
+            let from = u32::from(range.network()).max(last.saturating_add(1));
+            self.free(net, range, from, spared)
+        });
+        behind
+            .chain(
+                self.ranges
+                    .iter()
+                    .filter_map(|(net, range)| self.free(net, range, u32::from(range.network()), spared)),
+            )
+            .next()
+    }
+
+    fn take_former(&mut self, name: &str) -> Option<(Ipv4Addr, u8)> {
+        let Vacancy { address, is_resting } = self.former.remove(&name.to_lowercase())?;
+        let prefix_len = self.prefix_len(address).ok()?;
+        (self.used.insert(address) || is_resting).then_some((address, prefix_len))
     }
 
     fn take_back(&mut self, service: &ServiceId) -> Option<(Ipv4Addr, u8)> {
@@ -387,12 +442,18 @@ impl Pool {
         Ok(net.prefix_len())
     }
 
-    fn free(&self, net: &Ipv4Net, range: &Ipv4Net, from: u32) -> Option<(Ipv4Addr, u8)> {
+    fn free(
+        &self,
+        net: &Ipv4Net,
+        range: &Ipv4Net,
+        from: u32,
+        spared: &BTreeSet<Ipv4Addr>,
+    ) -> Option<(Ipv4Addr, u8)> {
         let (first, end) = (u32::from(net.network()), u32::from(net.broadcast()));
         (from..=u32::from(range.broadcast()))
             .filter(|n| *n != first && *n != end)
             .map(Ipv4Addr::from)
-            .filter(|address| !self.withheld.contains_key(address))
+            .filter(|address| !self.withheld.contains_key(address) && !spared.contains(address))
             .find(|address| !self.used.contains(address) && !self.reserved.contains(&IpAddr::V4(*address)))
             .map(|address| (address, net.prefix_len()))
     }
@@ -409,6 +470,8 @@ mod tests {
             used: used.iter().map(|a| a.parse().unwrap()).collect(),
             reserved: BTreeSet::new(),
             withheld: BTreeMap::new(),
+            former: BTreeMap::new(),
+            spared: BTreeSet::new(),
             last: None,
             ipv6: Ipv6Addresses::of(&Network::default()),
         }
@@ -434,6 +497,17 @@ mod tests {
         let (first, _) = pool.take().unwrap();
         pool.used.remove(&first);
         assert_eq!(pool.take().unwrap().0.to_string(), "10.0.1.3");
+    }
+
+    #[test]
+    fn a_former_virtual_ip_goes_to_another_only_if_nothing_else_is_free() {
+        let mut pool = pool("10.0.1.0/29", &["10.0.1.1", "10.0.1.4", "10.0.1.5"]);
+        let (address, is_resting) = (Ipv4Addr::new(10, 0, 1, 2), false);
+        pool.spared.insert(address);
+        pool.former.insert("web".into(), Vacancy { address, is_resting });
+        let given = Vec::from_iter(std::iter::from_fn(|| pool.take()).map(|(own, _)| own.octets()[3]));
+        assert_eq!(given, [3, 6, 2]);
+        assert_eq!(pool.take_former("web"), None);
     }
 
     #[test]

@@ -114,7 +114,7 @@ fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint
                 {
                     continue;
                 }
-                match pools.take(network, service.id.as_str()) {
+                match pools.take_virtual(network, service) {
                     Ok(attachment) => endpoint.virtual_ips.push(VirtualIp {
                         network: attachment.network,
                         address: attachment.address,

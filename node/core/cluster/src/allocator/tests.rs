@@ -1,11 +1,18 @@
 //! Subnets and settings that follow from the nodes' reports.
 
-use super::{DEFAULT_POOL, HostNetworks, SubnetRequest, networks, renumber, settings};
+use super::{
+    DEFAULT_POOL, HostNetworks, Pools, Quarantine, SubnetRequest, allocate, networks, renumber, settings,
+};
 use crate::draft::Draft;
 use shoal_node_core_network::overlay::mtu::Mtu;
 use shoal_raft_objects::node::Underlay;
-use shoal_raft_objects::{Cluster, FeatureLevel, Network, NetworkSpec, Node, Object, Proposal, Time, Write};
-use shoal_raft_store::{Outcome, State};
+use shoal_raft_objects::service::NetworkAttachmentConfig;
+use shoal_raft_objects::{
+    Cluster, FeatureLevel, Kind, Network, NetworkSpec, Node, Object, Proposal, Service, ServiceId, Time,
+    Write,
+};
+use shoal_raft_store::{Outcome, State, snapshot};
+use std::net::Ipv4Addr;
 
 fn create(state: &mut State, object: impl Into<Object>) {
     let proposal = Proposal {
@@ -135,4 +142,52 @@ fn a_narrower_node_lowers_the_mtu_unless_one_is_older() {
             expected
         );
     }
+}
+
+/// Creates a service on the network `app`, under a new leader to which no node has reported.
+fn virtual_ip(state: &mut State, id: &str, name: &str) -> Ipv4Addr {
+    let id = ServiceId::from(id);
+    let mut service = Service {
+        id: id.clone(),
+        ..Service::default()
+    };
+    service.spec.name = name.into();
+    service.spec.task_template.networks.push(NetworkAttachmentConfig {
+        target: "app".into(),
+        ..Default::default()
+    });
+    create(state, service);
+    let (view, mut quarantine) = (state.clone(), Quarantine::default());
+    quarantine.update(&view, 0);
+    let mut pools = Pools::new(&view, &mut quarantine, 0, Default::default());
+    let mut draft = Draft::new(&view, Time::ZERO);
+    assert!(allocate(&mut draft, &mut pools, &id));
+    for proposal in draft.finish(10) {
+        state.apply(state.applied() + 1, &proposal);
+    }
+    state.service(&id).unwrap().endpoint.virtual_ips[0].address
+}
+
+#[test]
+fn a_service_that_is_created_again_gets_its_virtual_ip_back() {
+    let mut state = cluster(DEFAULT_POOL, node("10.0.0.1/32", "", 1450));
+    let network = overlay(&state, "app", "").unwrap();
+    create(&mut state, network);
+    let first = virtual_ip(&mut state, "s1", "web");
+    let removal = Proposal {
+        writes: vec![Write::Delete {
+            kind: Kind::Service,
+            id: "s1".into(),
+            touched: None,
+        }],
+        ..Proposal::default()
+    };
+    state.apply(state.applied() + 1, &removal);
+    let mut decoder = snapshot::Decoder::default();
+    for chunk in snapshot::encode(&state, 1 << 20) {
+        decoder.push(&chunk.unwrap()).unwrap();
+    }
+    let mut state = decoder.finish().unwrap();
+    assert_ne!(virtual_ip(&mut state, "s2", "other"), first);
+    assert_eq!(virtual_ip(&mut state, "s3", "web"), first);
 }
