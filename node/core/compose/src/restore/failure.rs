@@ -1,11 +1,12 @@
 //! The automatic return after a failed deploy.
 
 use super::{
-    JOB_STAYS_REMOVED, Restoration, awaits_job, has_exclusive_data, is_held, missing, spec_for, written_data,
+    JOB_STAYS_REMOVED, Restoration, awaits_job, has_exclusive_data, has_generated_volume, is_held, missing,
+    spec_for, written_data,
 };
 use crate::jobs::runs_once;
 use crate::replicas::{is_retried, update_state};
-use crate::stack::needs;
+use crate::stack::{dependencies, needs};
 use crate::version::{Live, exact_image, find, has_same_image, is_same};
 use crate::{Finding, removal};
 use shoal_api_types::swarm::{Service, ServiceSpec, Task, VolumeRecord};
@@ -62,21 +63,25 @@ pub fn after_failure<'a>(
                 );
                 plan.stopped.push(service);
             }
-            (Some(version), Some(spec)) => match failure.danger(now, version) {
-                Some(why) => plan.held.push(Finding::new(now.name(), why)),
-                None => earlier.push((service, spec)),
-            },
+            (Some(version), Some(spec)) => {
+                match failure.danger(now, version, failure.is_blocked(service, live)) {
+                    Some(why) => plan.held.push(Finding::new(now.name(), why)),
+                    None => earlier.push((service, spec)),
+                }
+            }
             (None, _) => added.push(service),
         }
     }
     let gone = || missing(live, target).filter(|version| failure.scope.contains(&version.spec.name));
+    let recreated: Vec<_> = gone().filter(|version| !failure.was_newer(version)).collect();
     let returning = earlier.iter().map(|(_, spec)| spec);
-    let recreated = gone().filter(|version| !failure.was_newer(version));
-    let returning: Vec<_> = returning.chain(recreated.map(|version| &version.spec)).collect();
+    let returning: Vec<_> = returning
+        .chain(recreated.iter().map(|version| &version.spec))
+        .collect();
     let held = plan.held.iter().filter_map(|held| find(target, &held.key));
     let held: Vec<_> = held.map(|version| &version.spec).collect();
     added.retain(|own| {
-        let why = failure.reason_to_stay(own, &returning, &held, target);
+        let why = failure.reason_to_stay(own, &returning, &recreated, &held, target);
         why.map(|why| plan.note(&own.spec.name, format!("is new and stays, because {why}")))
             .is_none()
     });
@@ -151,7 +156,7 @@ impl Failure<'_> {
     /// Whether the service's previous spec may start unasked.
     pub fn allows_previous(&self, now: &Live) -> bool {
         now.previous()
-            .is_some_and(|previous| self.danger(now, &previous).is_none())
+            .is_some_and(|previous| self.danger(now, &previous, false).is_none())
     }
 
     /// For a pruned service.
@@ -164,6 +169,7 @@ impl Failure<'_> {
         &self,
         own: &Service,
         returning: &[&ServiceSpec],
+        recreated: &[&ServiceVersion],
         held: &[&ServiceSpec],
         target: &[ServiceVersion],
     ) -> Option<String> {
@@ -172,12 +178,53 @@ impl Failure<'_> {
         if let Some(other) = held.iter().find(has_lost) {
             return Some(format!("it has the port or route of {}", other.name));
         }
-        let gives_way = returning.iter().any(|spec| has_lost(&spec))
-            && !target.iter().any(|old| removal::shares_state(own, &old.spec));
+        let is_renamed = |old: &&ServiceVersion| {
+            !runs_once(&old.spec) && removal::shares_state(own, &old.spec) && self.has_left_usable(own, old)
+        };
+        let gives_way = recreated.iter().any(is_renamed)
+            || (returning.iter().any(|spec| has_lost(&spec))
+                && (self.has_never_run(own)
+                    || !target.iter().any(|old| removal::shares_state(own, &old.spec))));
         (self.has_exclusive_data(&own.spec) && !gives_way).then(|| "it has data".into())
     }
 
-    fn danger(&self, now: &Live, version: &ServiceVersion) -> Option<&'static str> {
+    /// Whether `old` can have its data back from the new service that took it: no other image has run on it, and none is left behind.
+    fn has_left_usable(&self, own: &Service, old: &ServiceVersion) -> bool {
+        let mut tasks = self.tasks_of(own).peekable();
+        let has_its_image = tasks.peek().is_some() && tasks.all(|task| has_image(task, old));
+        self.has_never_run(own)
+            || (has_its_image
+                && written_data(&own.spec) == written_data(&old.spec)
+                && !has_generated_volume(&own.spec, self.records))
+    }
+
+    /// For a new service. The cluster keeps few ended tasks, so one must show what keeps it from starting.
+    fn has_never_run(&self, own: &Service) -> bool {
+        let is_stuck = |task: &Task| matches!(task.status.state.as_str(), "pending" | "rejected" | "failed");
+        !self.tasks_of(own).any(has_started) && self.tasks_of(own).any(is_stuck)
+    }
+
+    /// Whether its update waits for a service of which no task runs.
+    fn is_blocked(&self, service: &Service, live: &[Live]) -> bool {
+        let awaited = dependencies(&service.spec);
+        let is_down = |other: &Service| {
+            awaited.contains(&other.spec.name)
+                && (self.tasks_of(other))
+                    .all(|task| !matches!(task.status.state.as_str(), "running" | "complete"))
+        };
+        is_held(service)
+            && live
+                .iter()
+                .any(|other| !runs_once(&other.service.spec) && is_down(&other.service))
+    }
+
+    fn tasks_of(&self, service: &Service) -> impl Iterator<Item = &Task> {
+        self.tasks
+            .iter()
+            .filter(move |task| task.service_id == service.id)
+    }
+
+    fn danger(&self, now: &Live, version: &ServiceVersion, is_blocked: bool) -> Option<&'static str> {
         let spec = &now.service.spec;
         if written_data(spec) != written_data(&version.spec) {
             return Some("its volumes have changed");
@@ -186,11 +233,7 @@ impl Failure<'_> {
             return None;
         }
         // The image that has run may be that of an earlier failed deploy.
-        let mut own: Vec<&Task> = self
-            .tasks
-            .iter()
-            .filter(|task| task.service_id == now.service.id)
-            .collect();
+        let mut own: Vec<&Task> = self.tasks_of(&now.service).collect();
         own.sort_by_key(|task| task.meta.created_at);
         let started = own.iter().filter(|task| has_started(task));
         let last: BTreeMap<_, _> = started.map(|task| ((task.slot, &task.node_id), task)).collect();
@@ -203,7 +246,8 @@ impl Failure<'_> {
             Some("its new image may have run on its data")
         } else {
             // Until the update pauses, its task can start between this decision and the write.
-            let may_start = !now.service.stopped && !update_state(&now.service).ends_with("paused");
+            let may_start =
+                !is_blocked && !now.service.stopped && !update_state(&now.service).ends_with("paused");
             may_start.then_some("its new image is about to start on its data")
         }
     }
@@ -214,7 +258,7 @@ impl Failure<'_> {
 
     /// Whether `version` was a job in all but its mode: a task has completed, and none had to be stopped.
     fn had_finished(&self, service: &Service, version: &ServiceVersion) -> bool {
-        let own = || self.tasks.iter().filter(|task| task.service_id == service.id);
+        let own = || self.tasks_of(service);
         let was_replaced = |task: &Task| {
             task.desired_state == "shutdown" && matches!(task.status.state.as_str(), "running" | "shutdown")
         };

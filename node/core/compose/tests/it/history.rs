@@ -454,3 +454,59 @@ fn a_renamed_service_keeps_its_route_until_the_earlier_one_is_ready() {
         live.push(routed("web", "/a"));
     }
 }
+
+#[test]
+fn a_return_undoes_a_rename_unless_another_image_has_run() {
+    let target = versions(&[db("one", "v")]);
+    for (image, history, returns) in [
+        ("two", "two unstartable, two ready", true),
+        ("two", "two rejected", true),
+        ("two", "two pending", true),
+        ("one", "one failed, one running", true),
+        ("two", "two failed, two unstartable", false),
+        ("two", "two unstartable, two starting", false),
+        ("two", "two preparing", false),
+        ("one", "two failed, one failed", false),
+    ] {
+        let live = [labelled(db(image, "v"), "store", &[])];
+        let failure = Failure {
+            scope: &["db", "store"].map(String::from).into(),
+            tasks: &tasks(&live[0], history),
+            records: &[],
+            had_other_image: &Default::default(),
+        };
+        let plan = restore::after_failure(&live, &target, &failure);
+        let counts = (plan.removed.len(), plan.writes.len(), plan.held.len());
+        assert_eq!(counts, if returns { (1, 1, 0) } else { (0, 0, 1) }, "{history}");
+    }
+}
+
+#[test]
+fn a_service_with_data_returns_while_a_dependency_that_is_down_holds_it_back() {
+    let stack = ("com.docker.stack.namespace", "p");
+    let app = || labelled(web("one", 1), "p_app", &[stack]);
+    let db = |image| {
+        labelled(
+            db(image, "v"),
+            "p_db",
+            &[stack, ("shoal.depends-on", "app:started")],
+        )
+    };
+    let target = versions(&[app(), db("one")]);
+    for (history, held) in [("one unstartable", 0), ("one running", 1)] {
+        let mut live = [app(), updating(db("two"), "updating")];
+        live[1].service.update_status.as_mut().unwrap().held = true;
+        let failure = Failure {
+            scope: &["p_db".into()].into(),
+            tasks: &[tasks(&live[0], history), tasks(&live[1], "one running")].concat(),
+            records: &[],
+            had_other_image: &Default::default(),
+        };
+        let plan = restore::after_failure(&live, &target, &failure);
+        assert_eq!(
+            (plan.writes.len(), plan.held.len()),
+            (1 - held, held),
+            "{history}"
+        );
+    }
+}

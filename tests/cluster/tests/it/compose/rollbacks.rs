@@ -76,13 +76,23 @@ fn past_a_migration(p: &Project<'_>) {
 
 fn past_a_rename(p: &Project<'_>) {
     p.expect(DEPLOY, 0, &[]);
-    p.edit("compose.yaml", "  wiki:", "  pages:");
-    p.edit("compose.yaml", "echo start >> /d/log; exec sleep 999", "exit 3");
-    p.expect(PRUNE, 1, &["confirm with `shoal stack rollback doc`"]);
+    let vip = || p.docker("service inspect -f {{(index\t.Endpoint.VirtualIPs\t0).Addr}} doc_wiki");
+    let first = vip();
+    let rename = || {
+        p.edit("compose.yaml", "  wiki:", "  pages:");
+        p.edit("compose.yaml", "echo start >> /d/log; exec sleep 999", "exit 3");
+    };
+    rename();
+    p.expect(
+        &format!("{PRUNE} --keep-failed"),
+        1,
+        &["`shoal stack rollback doc` returns to"],
+    );
     let said = ["- service doc_pages", "+ service doc_wiki"];
     p.expect("rollback --timeout 3m", 0, &said);
     let container = p.docker("ps -q --filter name=doc_wiki");
     assert_eq!(p.docker(&format!("exec {container} cat /d/log")), "start\nstart");
+    assert_eq!(vip(), first);
 
     // The successor has data that a rollback would leave behind.
     p.edit("compose.yaml", "\"data:/d\"", "\"data:/d\", \"more:/e\"");
@@ -92,6 +102,12 @@ fn past_a_rename(p: &Project<'_>) {
     p.expect("rollback", 1, &["nothing was changed", remedy]);
     std::fs::write(p.dir.join("compose.yaml"), WIKI.replace("IMAGE", super::IMAGE)).unwrap();
     p.expect(PRUNE, 0, &said);
+
+    // Only its own image has run on the data.
+    rename();
+    p.expect(PRUNE, 1, &said);
+    assert_ne!(p.docker("ps -q --filter name=doc_wiki"), "");
+    assert_eq!(vip(), first);
 }
 
 #[test]
