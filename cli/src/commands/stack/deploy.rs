@@ -173,22 +173,27 @@ pub async fn load(
     Ok((stack, cluster, outbox))
 }
 
-/// The deployed values that unset variables would blank.
+/// The deployed values that unset variables would blank, and the host names that they would end.
 fn blanked(project: &Project, stack: &Stack, cluster: &Cluster) -> Vec<Finding> {
     if cluster.services_of(&stack.name).next().is_none() {
         return Vec::new();
     }
-    let marked = project.marked();
-    let marked = marked
-        .iter()
-        .map(|document| translate(document, &stack.name, &cluster.nodes, project).0);
-    unset::check(
-        &project.document,
-        stack,
-        &marked.collect::<Vec<_>>(),
-        &project.unset,
-        cluster,
-    )
+    let marked = |names: &[String]| -> Vec<Stack> {
+        let documents = project.marked(names).into_iter();
+        documents
+            .map(|document| translate(&document, &stack.name, &cluster.nodes, project).0)
+            .collect()
+    };
+    let names = &project.unset;
+    let mut refusals = unset::check(&project.document, stack, &marked(names), names, cluster);
+    if refusals.is_empty() {
+        refusals = unset::check_hosts(stack, cluster, || {
+            let names = project.without_value();
+            let stacks = marked(&names);
+            (names, stacks)
+        });
+    }
+    refusals
 }
 
 /// Stores the node of each group. The cluster is read again, because a build may have taken long.

@@ -132,12 +132,19 @@ impl Project {
         files
     }
 
-    /// The project with markers as the values of its unset variables. A marker is no valid number, so after a failure each
+    /// The variables that are empty or not set, also those that have a default.
+    pub fn without_value(&self) -> Vec<String> {
+        let output = self.compose.run(&[], &["config", "--variables"], Stdio::piped);
+        let table = output.map(|output| output.stdout).unwrap_or_default();
+        let all = unset::listed(&String::from_utf8_lossy(&table)).into_iter();
+        all.filter(|name| self.variable(name).unwrap_or_default().is_empty())
+            .collect()
+    }
+
+    /// The project with markers as the values of these variables. A marker is no valid number, so after a failure each
     /// variable is tried alone.
-    pub fn marked(&self) -> Vec<Document> {
-        let all: Vec<_> = (self.unset.iter().cloned())
-            .zip((0..).map(unset::marker))
-            .collect();
+    pub fn marked(&self, names: &[String]) -> Vec<Document> {
+        let all: Vec<_> = (names.iter().cloned()).zip((0..).map(unset::marker)).collect();
         let resolve = |variables: &[(String, String)]| {
             let compose = Compose {
                 variables: variables.to_vec(),

@@ -90,6 +90,35 @@ fn named_services_are_deployed_alone_and_keep_their_values() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_missing_variable_takes_no_site_off_its_host_name() {
+    let file = r#"
+services:
+  web:
+    image: IMAGE
+    command: httpd -f -p 8080
+    stop_signal: SIGKILL
+    x-shoal: {http: {host: "${SITE:-site.localhost}", port: 8080, tls: "off"}}
+"#;
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "site", file);
+    let set = |text: &str| fs::write(p.dir.join(".env"), text).unwrap();
+    set("SITE=one.lan");
+    p.expect("deploy -d", 0, &[]);
+    for text in ["", "SITE="] {
+        set(text);
+        p.expect(
+            "deploy -d",
+            1,
+            &["one.lan would no longer be served, because SITE"],
+        );
+    }
+    p.expect("diff --allow-unset", 0, &["site.localhost"]);
+    set("SITE=two.lan");
+    p.expect("deploy -d", 0, &[]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_named_service_keeps_the_shared_secret_to_which_it_was_rolled_back() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "shop", SHOP);
