@@ -72,7 +72,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    memory::return_large_blocks();
+    memory::configure_allocator();
     logging::start(&loaded.config);
     match start(loaded) {
         Ok(()) => ExitCode::SUCCESS,
