@@ -129,6 +129,17 @@ part_chaos() { SHOAL_CHAOS=${SHOAL_CHAOS:-60} cargo_test tests/cluster random_fa
 # remove by the API (SHOAL_LIVES=2000).
 part_soak() { SHOAL_LIVES=${SHOAL_LIVES:-2000} SHOAL_SOAK=${SHOAL_SOAK:-500} cargo_test tests/conformance soak; }
 
+# Deploys to three managers with every feature on, whose memory, descriptors, mounts and disk use must level off or stay under
+# a limit (SHOAL_PLATEAU_DEPLOYS=300, spread over SHOAL_PLATEAU_SECONDS=3600).
+part_plateau() {
+  SHOAL_TEST_HOST=$(tests/harness/program)
+  use_release_build
+  SHOAL_TEST_WORLD=$(mktemp -dt shoal-soak-XXXXXX)
+  export SHOAL_TEST_HOST SHOAL_TEST_WORLD
+  trap '"$SHOAL_TEST_HOST" down "$SHOAL_TEST_WORLD"' EXIT
+  "$SHOAL_TEST_PYTHON" tests/soak/main.py
+}
+
 # Kills the daemon in each stage of a container's life (SHOAL_KILLS=480).
 part_kills() { SHOAL_KILLS=${SHOAL_KILLS:-480} cargo_test tests/conformance killed_at_any_moment; }
 
