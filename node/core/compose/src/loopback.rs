@@ -4,31 +4,22 @@ use crate::placement::{Scene, constraints, constraints_mut, remembered_node, sha
 use crate::removal::shares_port;
 use shoal_api_types::labels::{Affinity, ServiceOptions};
 use shoal_api_types::mount::MountType;
-use shoal_api_types::swarm::{ModeKind, ServiceSpec, run_options};
+use shoal_api_types::swarm::{ModeKind, ServiceSpec};
 use shoal_node_core_cluster::data::groups::network_owner;
-use shoal_node_core_cluster::volumes::is_local;
+use shoal_node_core_cluster::volumes::{has_loopback_port, is_local};
 use shoal_raft_objects::{Availability, Node};
 
 const PIN: &str = "node.id==";
 
-pub(crate) fn has_port(spec: &ServiceSpec) -> bool {
-    let settings = run_options::settings(&spec.task_template).unwrap_or_default();
-    let bound = settings
-        .iter()
-        .filter(|setting| setting.option.kind == run_options::Kind::PublishAddress);
-    let mut addresses = bound.filter_map(|setting| run_options::publish_address(setting.value));
-    addresses.any(|(address, _)| address.is_loopback())
-}
-
 /// Adds a constraint, which is also how the next deploy knows the node.
 pub(crate) fn pin(scene: &mut Scene<'_>, index: usize, spec: &mut ServiceSpec) {
     let is_single = matches!(spec.mode.kind(), ModeKind::Replicated { replicas: 0 | 1 });
-    if !is_single || !has_port(spec) {
+    if !is_single || !has_loopback_port(spec) {
         return;
     }
     let mut others = scene.cluster.services_of(&scene.stack.name);
-    let owner =
-        others.find(|old| old.spec.name != spec.name && has_port(&old.spec) && shares_port(old, spec));
+    let owner = others
+        .find(|old| old.spec.name != spec.name && has_loopback_port(&old.spec) && shares_port(old, spec));
     let had_port = (scene.cluster.service(&spec.name)).is_some_and(|own| shares_port(own, spec));
     let owner = owner.filter(|_| !had_port);
     // A port that comes from another service stays on its host, so new data goes there too.

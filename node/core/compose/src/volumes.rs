@@ -1,14 +1,15 @@
 //! The request for the leader's plan of a stack's volumes, and that plan in the terms of the file.
 
 use crate::placement::{constraints, constraints_mut, remembered_node, shares_data};
-use crate::{Cluster, Finding, Findings, Plan, Stack, Step, loopback, selection};
+use crate::{Cluster, Finding, Findings, Plan, Stack, Step, selection};
 use shoal_api_types::labels::{ServiceOptions, VOLUME_LEAVE};
 use shoal_api_types::swarm::{PlannedVolume, ServiceSpec, VolumeFinding, VolumePlan, VolumePlanRequest};
+use shoal_node_core_cluster::volumes::has_loopback_port;
 use std::collections::BTreeMap;
 
 pub fn request(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> VolumePlanRequest {
     let target = &stack.target;
-    let needs_this_host = |step: &Step<'_>| step.deployed.is_none() && loopback::has_port(&step.spec);
+    let needs_this_host = |step: &Step<'_>| step.deployed.is_none() && has_loopback_port(&step.spec);
     // A preferred node that is also the data node turns a refusal into a note, so only a remembered one may be both.
     let connected = (target.data_node.is_none() && plan.steps.iter().any(needs_this_host))
         .then(|| target.connected_node.clone());

@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use shoal_api_backend::{Error, ReplicaMoves, Result};
 use shoal_api_types::swarm::{DrainPlan, MoveRequest, MoveStatus};
 use shoal_node_core_cluster::moves;
+use shoal_node_core_cluster::volumes::release_port_pins;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{FeatureLevel, Node, NodeId, NodeState, Refusal, ReplicaMove};
 
@@ -59,18 +60,27 @@ impl ReplicaMoves for Control {
         let source = self.find_node(&state, node)?;
         self.check_anonymous_volumes(&state, &source, force).await?;
         self.survey_source(&source.id, None).await?;
-        self.change_moves(|state, all| {
-            let node = self.find_node(state, node)?;
-            let refused = |why| {
-                Error::conflict(format!(
-                    "could not move the volumes of {}: {why}",
-                    node.display_name()
-                ))
-            };
-            let begun = moves::evacuate(state, all, &node, force, &mut Ids).map_err(refused)?;
-            Ok(begun.iter().map(|moving| moves::status(state, moving)).collect())
-        })
-        .await
+        let begun: Vec<MoveStatus> = self
+            .change_moves(|state, all| {
+                let node = self.find_node(state, node)?;
+                let refused = |why| {
+                    Error::conflict(format!(
+                        "could not move the volumes of {}: {why}",
+                        node.display_name()
+                    ))
+                };
+                let begun = moves::evacuate(state, all, &node, force, &mut Ids).map_err(refused)?;
+                Ok(begun.iter().map(|moving| moves::status(state, moving)).collect())
+            })
+            .await?;
+        // The drain follows once no move is left.
+        if begun.is_empty() {
+            let ledger = &self.manager.ledger;
+            ledger
+                .change(|state| Ok((release_port_pins(state, &source.id), ())))
+                .await?;
+        }
+        Ok(begun)
     }
 
     async fn move_volume(&self, name: &str, node: &str, target: &str, force: bool) -> Result<MoveStatus> {

@@ -8,10 +8,11 @@ use crate::memory::Memory;
 use crate::orchestrator::restart;
 use crate::scheduler;
 use crate::task::{self, is_assigned, is_wanted, occupies};
-use crate::volumes::Affinity;
+use crate::volumes::{Affinity, pins};
 use shoal_api_types::swarm::{DrainOutcome, DrainPlan, DrainedReplica};
 use shoal_raft_objects::{Availability, IdSource, Node, NodeId, Now, ReplicaMove, Task, TaskState};
 use shoal_raft_store::State;
+use std::sync::Arc;
 
 /// A round places a bounded number of tasks, and no task before the owner of its network.
 const ROUNDS_MAX: usize = 16;
@@ -63,6 +64,9 @@ pub fn plan_drain(
                 now.wall,
                 ids,
             );
+            if moves.is_some() && pins::port_pin(&member.service.spec).is_some() {
+                pins::replace(Arc::make_mut(&mut next.spec), &node.id, None);
+            }
             next.node_networks.clone_from(&member.next.node_networks);
             next.status.state = target.map_or(TaskState::Pending, |_| TaskState::Assigned);
             let id = next.id.clone();

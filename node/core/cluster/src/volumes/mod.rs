@@ -29,6 +29,7 @@ pub use guard::{DERIVED_SHARING, Guard, Sharing, successors, undeclared_sharing}
 pub(crate) use guard::{is_copy, rollback_obstacle};
 pub use names::is_local;
 pub(crate) use names::{VolumeName, sources};
+pub use pins::{has_loopback_port, port_pin, release_port_pins};
 pub(crate) use placement::{
     Binding, binding, describe, excluded, is_misplaced, is_ruled_out, last_user, preferred,
 };

@@ -15,6 +15,7 @@ use shoal_api_types::labels::{ServiceOptions, Shared};
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{Service, ServiceSpec, VolumeRecord};
 use shoal_node_core_cluster::data::groups;
+use shoal_node_core_cluster::volumes::{has_loopback_port, port_pin};
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::{ServiceVersion, image_of};
 use std::collections::BTreeSet;
@@ -286,11 +287,19 @@ fn spec_for(now: &Live, version: &ServiceVersion) -> Option<ServiceSpec> {
     Some(spec)
 }
 
-/// The daemon changes a service's pin when its data or its node is replaced, and the old pin must not return.
+/// The daemon changes or ends a service's pin when its data or its node is replaced, and the old pin must not return.
 fn keep_pin(current: &ServiceSpec, spec: &mut ServiceSpec) {
     let pin = constraints(current).iter().find(|rule| rule.starts_with(PIN));
     let old = constraints(spec).iter().position(|rule| rule.starts_with(PIN));
     if let Some((pin, index)) = pin.zip(old) {
         constraints_mut(spec)[index].clone_from(pin);
+    } else if port_pin(spec).is_some()
+        && spec.mode == current.mode
+        && has_loopback_port(current)
+        && constraints(spec)
+            .split_last()
+            .is_some_and(|(_, rest)| rest == constraints(current))
+    {
+        constraints_mut(spec).pop();
     }
 }

@@ -340,3 +340,31 @@ fn postgres_is_upgraded_to_a_new_major_version() {
     assert_eq!(rows(), before);
     assert!(version().starts_with("18"));
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_service_with_a_loopback_port_leaves_a_node_that_is_retired() {
+    let file = r#"
+services:
+  web:
+    image: IMAGE
+    command: httpd -f -p 80
+    stop_signal: SIGKILL
+    ports: ["127.0.0.1:8080:80"]
+"#;
+    for earlier in [None, Some("node update --availability drain")] {
+        let c = Cluster::form(1, 1);
+        let p = Project::new(&c.hosts[0], "site", file);
+        let other = c.hosts[1].docker_ok(&["info", "-f", "{{.Name}}"]);
+        p.expect(&format!("{DEPLOY} --data-node {other}"), 0, &[]);
+        let here = || p.docker("ps -q --filter name=site_web");
+        assert_eq!(here(), "");
+        if let Some(line) = earlier {
+            p.docker(&format!("{line} {other}"));
+        }
+        run_ok(&mut p.host.shoal_command(&["node", "drain", "--move-volumes", &other]));
+        eventually("web runs on the manager", Duration::from_secs(60), || {
+            (!here().is_empty()).then_some(())
+        });
+    }
+}
