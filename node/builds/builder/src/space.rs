@@ -195,7 +195,7 @@ impl Builder {
             let surplus = surplus_steps(&items);
             if !surplus.is_empty() {
                 self.prune_among(surplus, &PruneBuildCache::default()).await?;
-                continue;
+                items = self.items().await?;
             }
             share_out(&mut items, self.inner.images.held_disk_size());
             if self.prune_among(items, options).await?.caches_deleted.is_empty() {
