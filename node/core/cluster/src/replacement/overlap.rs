@@ -10,6 +10,7 @@ use crate::volumes;
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, run_options};
 use shoal_node_core_host::task::addresses::has_fixed;
+use shoal_node_core_host::task::volumes::keeps_data;
 use shoal_raft_objects::service::RestartCondition;
 use shoal_raft_objects::{Service, ServiceSpec, Task};
 use shoal_raft_store::State;
@@ -69,16 +70,18 @@ fn overlaps_on_full_disk(state: &State, old: &Task) -> bool {
 /// Whether a successor may start unasked while `old` may still run.
 pub(super) fn may_run_beside(state: &State, old: &Task) -> bool {
     // The service no longer speaks for a task that is stopping, or has an earlier spec.
-    !old.status
-        .container
-        .as_ref()
-        .is_some_and(|container| container.writes_volume)
+    !has_volume_data(old)
         && old.lease.is_none()
         && !has_fixed(&old.spec)
         && !volumes::is_exclusive(state, old)
         && state
             .service(&old.service_id)
             .is_some_and(|service| allows_second(state, service, old))
+}
+
+fn has_volume_data(task: &Task) -> bool {
+    let container = task.status.container.as_ref();
+    container.is_some_and(|container| keeps_data(task, container))
 }
 
 /// Why the leader may not start a second task of a replica unasked.
@@ -129,13 +132,8 @@ pub(crate) fn obstacle(state: &State, service: &Service) -> Option<String> {
     {
         return Some(format!("it publishes a port on {} of its node", bound.value));
     }
-    let tasks = state
-        .tasks_of_service(&service.id)
-        .filter(|task| is_desired(task));
-    if tasks
-        .filter_map(|task| task.status.container.as_ref())
-        .any(|container| container.writes_volume)
-    {
+    let mut tasks = state.tasks_of_service(&service.id);
+    if tasks.any(|task| is_desired(task) && has_volume_data(task)) {
         return Some("its replicas may keep data in a volume, such as a VOLUME of the image".into());
     }
     // Also on shared storage, where the old and the new task would write the same files.

@@ -5,6 +5,7 @@
 
 use super::addresses::has_fixed;
 use super::restart_rules::RestartRules;
+use super::volumes::keeps_data;
 use crate::data::{host_path, is_system_path};
 use crate::taskstep::STARTED;
 use shoal_api_types::labels::NODE_LOSS;
@@ -131,7 +132,7 @@ fn has_state(task: &Task, status: &TaskStatus) -> bool {
     status
         .container
         .as_ref()
-        .is_none_or(|container| container.writes_volume)
+        .is_none_or(|container| keeps_data(task, container))
         || folders.any(|path| !is_system_path(path))
         || task
             .service
@@ -146,6 +147,7 @@ mod tests {
     use super::*;
     use crate::task::restart_rules::DELAY;
     use serde_json::{Value, from_value, json};
+    use shoal_api_types::labels::VOLUME_AFFINITY;
 
     fn ended(state: &str, policy: Value, mounts: Value) -> Task {
         let spec = json!({"RestartPolicy": policy, "ContainerSpec": {"Mounts": mounts}});
@@ -178,6 +180,24 @@ mod tests {
         attempts.record(&task, &task.status, Duration::ZERO);
         let delays = [1, 3].map(|at| attempts.delay(&task, &task.status, Duration::from_secs(at)));
         assert_eq!(delays, [None, Some(DELAY)]);
+    }
+
+    #[test]
+    fn an_images_volume_needs_no_confirmation_with_the_affinity_none() {
+        let named = json!([{"Type": "volume", "Source": "nfs", "Target": "/data"}]);
+        for (affinity, mounts, waits) in [
+            ("none", json!([]), false),
+            ("none", named, true),
+            ("strict", json!([]), true),
+        ] {
+            let mut task = ended("failed", json!({}), mounts);
+            task.service
+                .labels
+                .insert(VOLUME_AFFINITY.into(), affinity.into());
+            task.status.container.as_mut().unwrap().writes_volume = true;
+            let obstacle = Obstacle::of(&task, &task.status, &[], &[], false);
+            assert_eq!(obstacle.is_some(), waits, "{affinity}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use shoal_api_types::container::HostConfig;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{Affinity, ServiceOptions};
 use shoal_api_types::mount::{Mount, MountType};
+use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{Annotations, Node, Service, Task, generated_prefix};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,6 +25,16 @@ const NEVER_CREATED: [&str; 3] = ["/dev", "/proc", "/sys"];
 pub fn generates_names(task: &Task) -> bool {
     let options = ServiceOptions::of(&task.service.labels);
     options.compose && options.affinity != Affinity::None && task.job_iteration.is_none()
+}
+
+/// Whether the task's container may have data in a volume. With the affinity `none`, a `VOLUME` of the image has none: each task
+/// gets a new one, which no other task can reach.
+pub fn keeps_data(task: &Task, container: &ContainerStatus) -> bool {
+    let mut writable = task.spec.mounts().filter(|mount| !mount.read_only);
+    container.writes_volume
+        && (ServiceOptions::of(&task.service.labels).affinity != Affinity::None
+            || !container.generated_volumes.is_empty()
+            || writable.any(|mount| !matches!(mount.kind, MountType::Bind | MountType::Tmpfs)))
 }
 
 /// The name of a replica's volume at `path`. Data is found by it, so it must never change.

@@ -3,7 +3,7 @@
 use super::node_loss::{cluster, containers, hold, play, spread};
 use super::random::service;
 use shoal_node_core_cluster::is_desired;
-use shoal_raft_objects::HoldReason;
+use shoal_raft_objects::{HoldReason, Write};
 use shoal_tests_sim::plane::world::World;
 
 /// Creates a service whose replicas are all on the two workers.
@@ -83,6 +83,19 @@ fn only_replicas_that_may_overlap_get_a_spare() {
         let mut world = on_workers(options);
         play(&mut world, "kill n4; kill n5; run 20s");
         assert_eq!(spread(&world), [0; 5], "{options}");
+    }
+}
+
+#[test]
+fn an_images_volume_allows_a_spare_only_with_the_affinity_none() {
+    for (options, spares) in [("affinity=none", 1), ("affinity=sticky", 0)] {
+        let mut world = on_workers(options);
+        let task = world.state.tasks().iter().next().unwrap();
+        let (task, mut status) = (task.id.clone(), task.status.clone());
+        status.container.get_or_insert_default().writes_volume = true;
+        world.must(vec![Write::Status { task, status }]);
+        play(&mut world, "kill n4; kill n5; run 20s");
+        assert_eq!(containers(&world).len(), spares, "{options}");
     }
 }
 
