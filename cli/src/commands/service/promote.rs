@@ -97,7 +97,9 @@ fn print_preview(preview: &PromoteResponse) {
         );
     }
     match preview.lossless {
-        true => println!("{owner} is healthy: the replica stops briefly and moves with all its writes."),
+        true => println!(
+            "{owner} is up and has the data: the replica stops briefly and moves with all its writes."
+        ),
         false => println!("The service will LOSE all later writes. Nothing is deleted on {owner}."),
     }
     if !status.companions.is_empty() {

@@ -4,8 +4,8 @@ use crate::allocator;
 use crate::node_loss::Policy;
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
-    Annotations, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, StopReason, Task, TaskId, TaskSpec,
-    TaskState, Time, codec,
+    Annotations, ConditionKind, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, StopReason, Task,
+    TaskId, TaskSpec, TaskState, Time, codec,
 };
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -160,9 +160,16 @@ pub fn waits_for(state: &State, task: &Task) -> String {
     let node = state
         .node(&task.node_id)
         .map_or("its node", |node| node.display_name());
+    let is_full = state
+        .node(&task.node_id)
+        .is_some_and(|node| node.has_condition(ConditionKind::DiskFull));
     match task.status.state {
         _ if !task.status.err.is_empty() => task.status.err.clone(),
         TaskState::New | TaskState::Pending => "it waits for the scheduler".into(),
+        TaskState::Preparing if is_full => format!(
+            "the disk of {node} is full: free some space there{}",
+            crate::standby::way_out(state, task).map_or_else(String::new, |way| format!(", or {way}"))
+        ),
         TaskState::Preparing => format!("{node} is fetching the image or creating the container"),
         TaskState::Starting => match crate::http::port(task) {
             Some(port) => format!(

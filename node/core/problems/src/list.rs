@@ -30,6 +30,8 @@ pub enum ClusterView<'a> {
     SingleHost,
     /// A worker, or a node that could not resume its membership.
     Member,
+    /// The managers have removed this node, and it has not left yet.
+    Removed,
     Manager {
         state: &'a State,
         /// With `false` for those that the leader cannot reach.
@@ -106,14 +108,18 @@ pub fn list(input: &Input<'_>) -> ProblemList {
         Some(backups) => !backups.refutes(found),
         None => found.code != BACKUP_TARGET_UNKNOWN.0,
     });
-    if let Some((_, name, _)) = input.nodes.first().filter(|_| !input.has_leader) {
+    if let Some((id, name, _)) = input.nodes.first().filter(|_| !input.has_leader) {
+        let found = match input.cluster {
+            ClusterView::Removed => nodes::removed(id, name),
+            _ => nodes::no_quorum(name),
+        };
         list.problems.push(Problem {
             source: "quorum".into(),
-            ..nodes::no_quorum(name)
+            ..found
         });
     }
     let gap = match (&input.cluster, input.has_leader) {
-        (ClusterView::Member, _) => {
+        (ClusterView::Member | ClusterView::Removed, _) => {
             Some("services and other nodes were not checked: no manager provided its list")
         }
         (ClusterView::Manager { .. }, false) => {

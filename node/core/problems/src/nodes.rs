@@ -152,6 +152,15 @@ pub(crate) fn no_quorum(node: &str) -> Problem {
     )))
 }
 
+/// As the removed node itself reports it.
+pub(crate) fn removed(id: &str, name: &str) -> Problem {
+    let problem = Problem {
+        hint: "shoal swarm leave on this node; it can then join again".into(),
+        ..NODE_REMOVED.because("it was removed from its cluster, and runs no tasks")
+    };
+    host::on_node(host::about(NODE_REMOVED.0, problem), id, name)
+}
+
 fn of_managers(problem: Problem) -> Problem {
     Problem {
         id: format!("cluster/{}", problem.code),

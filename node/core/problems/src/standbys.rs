@@ -131,7 +131,7 @@ fn copy(status: &StandbyStatus) -> Option<Problem> {
             human(age / SECOND).to_lowercase()
         )
     });
-    let can_promote = age.is_some() && [FAILOVER_REFUSED.0, FAILOVER_NEEDED.0].contains(&code.0);
+    let hint = hint(status, [FAILOVER_REFUSED.0, FAILOVER_NEEDED.0].contains(&code.0));
     let code = if is_stale { code.error_if(true) } else { code };
     Some(Problem {
         detail: status
@@ -139,12 +139,25 @@ fn copy(status: &StandbyStatus) -> Option<Problem> {
             .as_ref()
             .map(|problem| problem.message.clone())
             .unwrap_or_default(),
-        hint: format!(
-            "shoal service {} {replica}",
-            if can_promote { "promote" } else { "standby" }
-        ),
+        hint,
         ..code.because(format!("{replica}: {cause}; {last}"))
     })
+}
+
+fn hint(status: &StandbyStatus, needs_failover: bool) -> String {
+    let promote = format!("shoal service promote {}", status.replica);
+    match &status.problem {
+        // The message names the command only if a promotion is possible.
+        Some(problem) if needs_failover && problem.message.contains("shoal service promote") => promote,
+        _ if needs_failover => format!("shoal service explain {}", status.service),
+        Some(problem) if problem.kind == Kind::SourceFull => {
+            format!(
+                "free some space on {}, or move the replica: {promote}",
+                status.owner
+            )
+        }
+        _ => format!("shoal service standby {}", status.replica),
+    }
 }
 
 fn failover(status: &StandbyStatus, wall: Time) -> Option<Problem> {

@@ -160,6 +160,7 @@ impl ProblemService {
                     voters: &replica.voters,
                 },
                 None if self.swarm.is_single_host() => ClusterView::SingleHost,
+                None if self.swarm.is_removed() => ClusterView::Removed,
                 None => ClusterView::Member,
             },
             has_leader,

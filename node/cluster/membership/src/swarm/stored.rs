@@ -21,14 +21,18 @@ impl Swarm {
         !self.users().borrow().of_swarm
     }
 
+    /// Whether the managers have removed this node, and it has not left yet.
+    pub fn is_removed(&self) -> bool {
+        matches!(*self.inner.failure.lock(), Some(crate::SwarmError::Removed(_)))
+    }
+
     /// From memory, without a leader. A worker has none. `None` while a manager has no state.
     pub fn known<T: HostStored>(&self) -> Option<Vec<Arc<T>>> {
         if self.is_single_host() {
             return Some(T::file(&self.inner.files).cached.borrow().clone());
         }
         let Some(membership) = self.membership() else {
-            let is_removed = matches!(*self.inner.failure.lock(), Some(crate::SwarmError::Removed(_)));
-            return is_removed.then(Vec::new);
+            return self.is_removed().then(Vec::new);
         };
         let Some(manager) = membership.manager() else {
             return (membership.credentials.identity().role == Role::Worker).then(Vec::new);

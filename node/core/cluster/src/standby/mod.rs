@@ -29,7 +29,7 @@ pub use orders::orders;
 pub(crate) use orders::{concerned_nodes, templates};
 pub use report::report;
 pub use requests::{Promotion, promote, reset};
-pub(crate) use status::advice;
+pub(crate) use status::{advice, way_out};
 pub use status::{ended, statuses};
 
 use crate::data::{Member, has_data};

@@ -324,6 +324,18 @@ pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
     (!ways.is_empty()).then(|| ways.join("; "))
 }
 
+/// How a task leaves a node that has its data intact, but cannot run it. That is no case for a failover, which would lose writes.
+pub(crate) fn way_out(state: &State, task: &Task) -> Option<String> {
+    let mut records = super::owned_by(state, &task.node_id);
+    let record = records.find(|record| record.phase == Phase::Copying && tasks::is_member(record, task))?;
+    let copy = record.copy.as_ref().filter(|copy| !is_lost(state, &copy.node))?;
+    Some(format!(
+        "move the replica to {} by `shoal service promote {}`",
+        node_name(state, &copy.node),
+        record.name
+    ))
+}
+
 fn problem(kind: StandbyProblemKind, message: String) -> Option<StandbyProblem> {
     Some(StandbyProblem { kind, message })
 }

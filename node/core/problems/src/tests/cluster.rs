@@ -92,6 +92,25 @@ impl Scene {
 }
 
 #[test]
+fn a_removed_node_does_not_blame_the_quorum() {
+    for (cluster, expected) in [
+        (ClusterView::Member, "no-quorum"),
+        (ClusterView::Removed, "node-removed"),
+    ] {
+        let found = list(&Input {
+            cluster,
+            has_leader: false,
+            nodes: &[("n".into(), "node".into(), Response::Silent)],
+            webhooks: &[],
+            backups: None,
+            now: Time(0).into(),
+        });
+        let codes = Vec::from_iter(found.problems.into_iter().map(|problem| problem.code));
+        assert_eq!(codes, [expected]);
+    }
+}
+
+#[test]
 fn a_replicas_history_decides_its_problem() {
     use TaskState::*;
     let sick = "dockerexec: unhealthy container: hunter2";

@@ -100,6 +100,33 @@ fn a_sources_record_decides_its_problem() {
 }
 
 #[test]
+fn a_standbys_hint_leads_to_a_remedy() {
+    for (kind, message, expected) in [
+        (
+            "promotion-refused",
+            "`shoal service promote db.1` switches",
+            "shoal service promote db.1",
+        ),
+        (
+            "promotion-refused",
+            "no promotion is possible",
+            "shoal service explain db",
+        ),
+        (
+            "source-full",
+            "",
+            "free some space on n1, or move the replica: shoal service promote db.1",
+        ),
+        ("standby-full", "", "shoal service standby db.1"),
+    ] {
+        let status = json!({"ServiceID": "s", "Service": "db", "Replica": "db.1", "Owner": "n1"});
+        let status = patched(status, json!({"Problem": {"Kind": kind, "Message": message}}));
+        let found = standbys::problems(&Default::default(), &status, NOW);
+        assert_eq!(found[0].hint, expected);
+    }
+}
+
+#[test]
 fn a_standbys_status_decides_its_problem() {
     let problem = |kind| json!({"Kind": kind, "Message": "hunter2"});
     let old = json!({"Age": 300 * SECOND});

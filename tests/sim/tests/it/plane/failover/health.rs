@@ -5,7 +5,8 @@ use super::cases::{AUTO, MANUAL, protected};
 use super::model::Model;
 use shoal_node_core_cluster::standby::{layout, promote};
 use shoal_node_core_cluster::volumes::records;
-use shoal_raft_objects::{Condition, ConditionKind, CopyState, Role};
+use shoal_node_core_cluster::{is_wanted, waits_for};
+use shoal_raft_objects::{Condition, ConditionKind, CopyState, Role, Task, TaskState};
 use shoal_tests_sim::plane::disk::Volume;
 
 impl Model {
@@ -40,6 +41,24 @@ fn a_reverted_owner_waits_for_a_promotion_or_a_reset() {
             model.expect(10, |model| model.writes_on(&standby));
         }
     }
+}
+
+#[test]
+fn a_task_that_waits_on_a_full_disk_names_the_promotion() {
+    let (mut model, owner, standby) = protected(AUTO);
+    let (kind, message) = (ConditionKind::DiskFull, String::new());
+    model.world.redescribe(&owner, |node| {
+        node.description.conditions = vec![Condition { kind, message }]
+    });
+    let state = &model.world.state;
+    let mut task = Task::clone(state.tasks().iter().find(|task| is_wanted(task)).unwrap());
+    task.status.state = TaskState::Preparing;
+    assert_eq!(
+        waits_for(state, &task),
+        format!(
+            "the disk of {owner} is full: free some space there, or move the replica to {standby} by `shoal service promote db.1`"
+        )
+    );
 }
 
 #[test]
