@@ -5,9 +5,9 @@ use crate::{TaskRunner, handshake, health, networks};
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels;
 use shoal_node_core_host::task::routed_port::{
-    ClosedPort, has_given_up_routes, published_on_loopback, watched_ports,
+    ClosedPort, has_given_up_routes, is_published, is_watched, published_on_loopback, watched_ports,
 };
-use shoal_node_core_host::task::start;
+use shoal_node_core_host::task::{start, unpublished_ports};
 use shoal_raft_objects::{Attachment, PortConfig, Task};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -27,7 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest time between two reports of a closed port, each of which is a write to the Raft log.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-/// Between two looks at a running task that does not serve all its published ports; longer each time.
+/// Between two looks at a running task that publishes no port or does not serve all; longer each time.
 const WATCH_FIRST: Duration = Duration::from_millis(250);
 const WATCH_MAX: Duration = Duration::from_secs(30);
 /// Between two extra health checks; longer each time.
@@ -58,8 +58,8 @@ async fn await_published(task: &Task, pid: i64) {
 }
 
 /// Returns once the task accepts connections on its HTTP ports, with TLS where a route asks for it, and on the ports that its
-/// predecessor served, or once its process is gone. A task without a route is also held back while it
-/// [listens on loopback alone](published_on_loopback).
+/// predecessor served (for [unpublished ones](unpublished_ports::missing), another may do), or once its process is gone.
+/// A task without a route is also held back while it [listens on loopback alone](published_on_loopback).
 /// False if it has ended with such a port still closed.
 pub async fn await_reachable(
     runner: &TaskRunner,
@@ -68,9 +68,8 @@ pub async fn await_reachable(
     report_delay: &(dyn Fn(String) + Sync),
 ) -> bool {
     let routed = http_ports(task, container);
-    if routed.is_empty()
-        && (task.ports.is_empty() || container.network_settings.networks.contains_key("host"))
-    {
+    let has_no_ports = task.ports.is_empty() && task.awaited_ports.is_empty();
+    if routed.is_empty() && (has_no_ports || container.network_settings.networks.contains_key("host")) {
         return true;
     }
     let address = ingress_address(runner, task).await;
@@ -81,18 +80,29 @@ pub async fn await_reachable(
             .iter()
             .any(|own| own.target_port == *port && own.is_interim())
     };
-    let inherited = task
+    let (inherited, unpublished): (Vec<u16>, Vec<u16>) = task
         .awaited_ports
         .iter()
         .copied()
-        .filter(|port| !is_checked || is_moving(port));
-    let mut awaited: Vec<_> = inherited.rev().chain(routed.iter().rev().copied()).collect();
+        .filter(|port| !is_checked || is_moving(port))
+        .partition(|port| is_published(task, *port));
+    let declared = unpublished_ports::declared(container);
+    let find_missing = |listeners: &BTreeSet<SocketAddr>| {
+        unpublished_ports::missing(&unpublished, declared.as_ref()?, listeners)
+    };
+    let mut missing = find_missing(&BTreeSet::new());
+    let mut awaited: Vec<_> = inherited
+        .into_iter()
+        .rev()
+        .chain(routed.iter().rev().copied())
+        .collect();
     let began = Instant::now();
     let (mut known, mut changed_at) = (BTreeSet::new(), began);
     let (mut reported, mut reported_at) = (String::new(), began);
     while let Some(listeners) = read_listeners(container.state.pid).await {
         let on_loopback = || published_on_loopback(task, &listeners).filter(|_| routed.is_empty());
-        let Some(port) = awaited.last().copied().or_else(on_loopback) else {
+        missing = find_missing(&listeners);
+        let Some(port) = awaited.last().copied().or(missing).or_else(on_loopback) else {
             break;
         };
         let is_open = is_reachable(&listeners, address, port).await;
@@ -105,7 +115,7 @@ pub async fn await_reachable(
         if is_open && !lacks_tls {
             match awaited.pop() {
                 Some(_) => continue,
-                None => break,
+                None => return true,
             }
         }
         if listeners != known {
@@ -120,7 +130,7 @@ pub async fn await_reachable(
         }
         let closed = ClosedPort {
             port,
-            is_inherited: !routed.contains(&port) && !awaited.is_empty(),
+            is_inherited: !routed.contains(&port) && (!awaited.is_empty() || missing.is_some()),
             is_healthy: is_checked,
             lacks_tls,
             may_initialize: !routed.contains(&port) && container.mounts.iter().any(|mount| mount.rw),
@@ -137,7 +147,7 @@ pub async fn await_reachable(
             false => pause(began).await,
         }
     }
-    awaited.is_empty()
+    awaited.is_empty() && missing.is_none()
 }
 
 /// Has a Compose task's health checked from the moment that it listens, so that its clients need not wait for a whole interval.
@@ -166,33 +176,43 @@ pub async fn hasten_health_check(
     }
 }
 
-/// Reports the published ports that a running task serves, until it serves all or the time that a successor would get is over.
+/// Reports the ports that a running task serves, until it serves all its published ones or the time that a successor would get is over.
 pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec<u16>) + Sync)) {
-    let published: BTreeSet<_> = watched_ports(task).map(|port| port.target_port).collect();
-    if published.is_empty() {
+    if !is_watched(task) {
         return;
     }
+    let published: BTreeSet<_> = watched_ports(task).map(|port| port.target_port).collect();
     let Ok(container) = runner.inspect(task).await else {
         return;
     };
     if container.network_settings.networks.contains_key("host") {
         return;
     }
-    let address = ingress_address(runner, task).await;
+    let declared = unpublished_ports::declared(&container);
+    // Most tasks publish nothing and are watched to the end, and each look makes the kernel walk all its sockets.
+    let (address, pace) = match published.is_empty() {
+        true => (None, 3),
+        false => (ingress_address(runner, task).await, 10),
+    };
     let deadline = start::progress_deadline(&task.service.labels, &task.spec);
     let limit = deadline.unwrap_or_default().max(start::DEADLINE_DEFAULT);
     let (began, mut known) = (Instant::now(), None);
     while let Some(mut listeners) = read_listeners(container.state.pid).await {
-        listeners.retain(|own| published.contains(&own.port()));
+        let others = declared
+            .as_ref()
+            .map(|ports| unpublished_ports::served(&listeners, ports));
+        let mut others = others.unwrap_or_default();
+        others.retain(|port| !published.contains(port));
+        listeners.retain(|own| published.contains(&own.port()) || others.contains(&own.port()));
         // Servers log a connection without a request, and some block its client, so there is none without a change.
         if known.as_ref() != Some(&listeners) {
             let mut served = Vec::new();
             for port in BTreeSet::from_iter(listeners.iter().map(SocketAddr::port)) {
-                if is_reachable(&listeners, address, port).await {
+                if others.contains(&port) || is_reachable(&listeners, address, port).await {
                     served.push(port);
                 }
             }
-            let serves_all = served.len() == published.len();
+            let serves_all = !published.is_empty() && published.iter().all(|port| served.contains(port));
             report(served);
             if serves_all {
                 return;
@@ -202,7 +222,7 @@ pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec
         if began.elapsed() >= limit {
             return;
         }
-        tokio::time::sleep((began.elapsed() / 10).clamp(WATCH_FIRST, WATCH_MAX)).await;
+        tokio::time::sleep((began.elapsed() / pace).clamp(WATCH_FIRST, WATCH_MAX)).await;
     }
 }
 

@@ -1,11 +1,12 @@
-//! The published ports that a successor has to serve before it counts as running. Many files publish ports on which nothing
+//! The ports that a successor has to serve before it counts as running. Many files publish ports on which nothing
 //! listens, so only those count that its predecessor served.
 
 use super::{is_serving, overlap};
 use crate::orchestrator::replica_tasks;
 use crate::task::by_age;
 use crate::{constraint, images, volumes};
-use shoal_node_core_host::task::routed_port::watched_ports;
+use shoal_node_core_host::task::routed_port::{is_watched, watched_ports};
+use shoal_node_core_host::task::unpublished_ports;
 use shoal_raft_objects::labels::ServiceOptions;
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{FeatureLevel, PortConfig, Service, ServiceSpec, Task};
@@ -14,7 +15,7 @@ use std::collections::BTreeSet;
 
 pub(crate) fn awaited_ports(state: &State, new: &Task) -> Vec<u16> {
     let service = state.service(&new.service_id);
-    let Some(service) = service.filter(|_| watched_ports(new).next().is_some()) else {
+    let Some(service) = service.filter(|_| is_watched(new)) else {
         return Vec::new();
     };
     let others = replica_tasks(state, new).filter(|old| old.id != new.id);
@@ -99,26 +100,31 @@ fn inherited(new: &Task, others: &[&Task], is_return: impl FnOnce() -> bool) -> 
     if is_same_version(old, new) && old.spec.force_update == new.spec.force_update {
         return Vec::new();
     }
-    let serves = |task: &Task, port: &PortConfig| {
+    let serves = |task: &Task, port: u16| {
         let mut served = task.status.served_ports.iter().flatten();
-        served.any(|own| *own == port.target_port)
+        served.any(|own| *own == port)
     };
     // An update may change either side of `8080:80`.
     let continues = |was: &PortConfig, port: &PortConfig| {
         was.target_port == port.target_port
             || (was.published_port == port.published_port && was.published_port != 0)
     };
-    let was_served =
-        |port: &&PortConfig| watched_ports(old).any(|was| serves(old, was) && continues(was, port));
-    let mut ports: Vec<_> = watched_ports(new).filter(was_served).collect();
+    let was_served = |port: &&PortConfig| {
+        watched_ports(old).any(|was| serves(old, was.target_port) && continues(was, port))
+    };
+    let published = watched_ports(new).filter(was_served);
+    let mut ports: Vec<u16> = published.map(|port| port.target_port).collect();
+    if ports.is_empty() {
+        ports = unpublished_ports::inherited(old, new);
+    }
     // An earlier version cannot be asked for a port that only a later one has opened.
     let own = reported().filter(|own| is_same_version(own, new));
     match own.max_by(|a, b| by_age(a, b)) {
-        Some(own) => ports.retain(|port| serves(own, port)),
+        Some(own) => ports.retain(|port| serves(own, *port)),
         None if !ports.is_empty() && is_return() => ports.clear(),
         None => {}
     }
-    Vec::from_iter(BTreeSet::from_iter(ports.iter().map(|port| port.target_port)))
+    Vec::from_iter(BTreeSet::from_iter(ports))
 }
 
 fn is_same_version(old: &Task, new: &Task) -> bool {
@@ -199,6 +205,18 @@ mod tests {
         assert_eq!(inherited(&new, &[&old, &crashed], || false), NONE);
         Arc::make_mut(&mut new.spec).force_update = 1;
         assert_eq!(inherited(&new, &[&old, &crashed], || false), [80]);
+    }
+
+    #[test]
+    fn unpublished_ports_count_if_no_published_one_was_served() {
+        let new = task(9, "v2", Pending, None);
+        let backend = task(1, "v1", Running, Some(&[8000]));
+        assert_eq!(inherited(&new, &[&backend], || false), [8000]);
+        assert_eq!(inherited(&new, &[&backend], || true), NONE);
+        let site = task(1, "v1", Running, Some(&[80, 8000]));
+        assert_eq!(inherited(&new, &[&site], || false), [80]);
+        let worker = task(1, "v1", Running, Some(&[]));
+        assert_eq!(inherited(&new, &[&worker], || false), NONE);
     }
 
     #[test]

@@ -15,6 +15,7 @@ pub mod shared_network;
 pub mod start;
 pub mod storage_error;
 mod template;
+pub mod unpublished_ports;
 pub mod volumes;
 
 pub(crate) use container::requested_host_config;

@@ -3,7 +3,7 @@
 //! The verdict is the task's error while it stays `Starting`. It fails an update or a deploy, but never stops the task: one that
 //! was only slow becomes ready when it listens.
 
-use super::start;
+use super::{start, unpublished_ports};
 use shoal_api_types::labels::{
     HTTP_PORT, HTTP_ROUTES, PROGRESS_DEADLINE, STACK_REVISION, ServiceOptions, has_http_routes, http_ports,
 };
@@ -28,13 +28,20 @@ const STARTED_TIMEOUT: Duration = Duration::from_secs(20);
 const OTHER_PORT_TIMEOUT: Duration = Duration::from_secs(120);
 const NAMED_MAX: usize = 4;
 
-/// The published ports for which a node reports whether the task serves them. Services of other clients behave as in Docker.
+/// Whether its node reports the ports that the task serves. Services of other clients behave as in Docker.
+pub fn is_watched(task: &Task) -> bool {
+    task.job_iteration.is_none() && ServiceOptions::of(&task.service.labels).compose
+}
+
+/// The published ports for which a node reports whether the task serves them.
 pub fn watched_ports(task: &Task) -> impl Iterator<Item = &PortConfig> {
-    let is_watched = !task.ports.is_empty()
-        && task.job_iteration.is_none()
-        && ServiceOptions::of(&task.service.labels).compose;
+    let is_watched = !task.ports.is_empty() && is_watched(task);
     let is_tcp = |port: &PortConfig| matches!(port.protocol.as_str(), "" | "tcp");
     task.ports.iter().filter(move |port| is_watched && is_tcp(port))
+}
+
+pub fn is_published(task: &Task, port: u16) -> bool {
+    watched_ports(task).any(|own| own.target_port == port)
 }
 
 /// A published port on which the task listens, if it listens only on loopback. Such a task serves no client. Other closed ports
@@ -98,6 +105,13 @@ impl ClosedPort<'_> {
                 if is_waiting { WAITING } else { UNREACHABLE }
             );
         }
+        if self.is_unpublished(task) {
+            return format!(
+                "{} {port}: {found}; {} (for a slow start, set {PROGRESS_DEADLINE})",
+                if is_waiting { WAITING } else { UNREACHABLE },
+                unpublished_ports::remedy(task, port)
+            );
+        }
         let own = task
             .ports
             .iter()
@@ -135,12 +149,19 @@ impl ClosedPort<'_> {
         )
     }
 
+    fn is_unpublished(&self, task: &Task) -> bool {
+        self.is_inherited && !is_published(task, self.port)
+    }
+
     /// Zero for none.
     fn time_limit(&self, task: &Task) -> Duration {
         let labels = &task.service.labels;
-        if self.listeners.is_empty() || self.may_initialize || labels.contains_key(PROGRESS_DEADLINE) {
+        let is_bound = self.listeners.iter().any(|own| own.port() == self.port);
+        // Any other server would do for an unpublished port, so what listens is no sign of a finished start.
+        let may_be_starting = self.listeners.is_empty() || (self.is_unpublished(task) && !is_bound);
+        if may_be_starting || self.may_initialize || labels.contains_key(PROGRESS_DEADLINE) {
             start::progress_deadline(labels, &task.spec).unwrap_or(start::DEADLINE_DEFAULT)
-        } else if self.is_healthy || self.listeners.iter().any(|own| own.port() == self.port) {
+        } else if self.is_healthy || is_bound {
             STARTED_TIMEOUT
         } else {
             OTHER_PORT_TIMEOUT

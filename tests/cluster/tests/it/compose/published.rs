@@ -1,4 +1,4 @@
-//! Updates of a service that has published ports and no route.
+//! Updates of a service that has published or unpublished ports and no route.
 
 use super::{DEPLOY, Project};
 use shoal_tests_cluster::{Cluster, IMAGE};
@@ -68,6 +68,40 @@ fn a_version_that_never_listens_fails_beside_the_working_one() {
     assert_eq!(seen_during(&p, || p.expect(DEPLOY, 1, &failure)), ["one"]);
     p.edit("compose.yaml", ": 9s", ": 60s");
     p.edit("compose.yaml", r#""8102:3000", "9229:9229""#, "");
+    p.expect(DEPLOY, 0, &[]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_backend_that_never_listens_fails_and_one_that_moves_or_retires_does_not() {
+    let file = r#"
+services:
+  app:
+    image: IMAGE
+    command: sh -c "sleep $$DELAY; exec httpd -f -p $$PORT"
+    environment: {DELAY: 0, PORT: 8000}
+    stop_signal: SIGKILL
+    deploy:
+      update_config: {monitor: 2s}
+      rollback_config: {monitor: 2s}
+      labels: {shoal.update.progress-deadline: 60s}
+"#;
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "back", file);
+    let edit = |old, new| p.edit("compose.yaml", old, new);
+    p.expect(DEPLOY, 0, &[]);
+    edit("DELAY: 0", "DELAY: 999");
+    edit("60s", "9s");
+    let failure = [
+        "TCP port 8000: nothing listens",
+        "if it is no longer a server, add a health check",
+        "has returned to revision 1",
+    ];
+    p.expect(DEPLOY, 1, &failure);
+    edit(": 9s", ": 60s");
+    edit("DELAY: 999, PORT: 8000", "DELAY: 2, PORT: 9000");
+    p.expect(DEPLOY, 0, &[]);
+    edit("httpd -f -p $$PORT", "sleep 999");
     p.expect(DEPLOY, 0, &[]);
 }
 
