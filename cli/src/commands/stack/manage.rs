@@ -13,6 +13,7 @@ use crate::stand_in::is_docker;
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
+use shoal_api_types::access::Role;
 use shoal_api_types::swarm::Service;
 use shoal_node_core_compose::STACK_LABEL;
 use shoal_node_stacks::api::await_stopped;
@@ -86,6 +87,12 @@ pub async fn services(s: &Session, m: &ArgMatches) -> Result<u8> {
 }
 
 pub async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
+    // An operator may take the lock, and would wait for it only to be refused each object.
+    let role = api::retry(async || shoal_node_stacks::api::role(&s.client).await).await?;
+    ensure!(
+        role >= Role::Deployer,
+        "the role {role} is not allowed to remove a stack: it needs the deployer role"
+    );
     let mut status = 0;
     for stack in list(m, "names") {
         ensure!(!stack.trim().is_empty(), "the stack's name is empty");

@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use shoal_api_client::{Body, Client, Error, query};
 use shoal_api_types::access::{Grant, Identity, Role};
+use shoal_api_types::ingress::IngressStatus;
 use shoal_api_types::labels::VOLUME_LEAVE;
 use shoal_api_types::network::Network;
 use shoal_api_types::swarm::{
@@ -104,15 +105,25 @@ pub async fn cluster(client: &Client) -> Result<Cluster> {
             client.get("/configs")
         )?)
     };
-    let ((nodes, services, networks, secrets, configs), role) = tokio::try_join!(lists, role(client))?;
+    let ((nodes, services, networks, secrets, configs), role, proxy_ports) =
+        tokio::try_join!(lists, role(client), proxy_ports(client))?;
     Ok(Cluster {
         nodes,
         services,
         networks,
         secrets,
         configs,
+        proxy_ports,
         is_partial: role != Role::Admin,
     })
+}
+
+async fn proxy_ports(client: &Client) -> Result<Vec<u16>> {
+    match client.get::<IngressStatus>("/shoal/ingress").await {
+        Ok(ingress) if ingress.enabled => Ok(vec![ingress.settings.http_port, ingress.settings.https_port]),
+        // The daemon checks again at the write, and the other lists report a cluster that is unavailable.
+        _ => Ok(Vec::new()),
+    }
 }
 
 /// The stack's objects in the list at `path`.

@@ -14,6 +14,8 @@ pub struct Cluster {
     pub secrets: Vec<Secret>,
     /// A config has the fields of a secret.
     pub configs: Vec<Secret>,
+    /// The TCP ports of the HTTPS ingress, while it is enabled.
+    pub proxy_ports: Vec<u16>,
     /// The user sees only its own stacks' services.
     pub is_partial: bool,
 }

@@ -2,6 +2,7 @@
 
 use crate::stack::dependencies;
 use crate::{Action, Cluster, Finding, Network, Plan, STACK_LABEL, Stack, Step};
+use shoal_api_types::swarm::ServiceSpec;
 use shoal_node_core_cluster::validate;
 use shoal_node_core_host::volume_options;
 use shoal_node_core_network::ipam;
@@ -12,6 +13,7 @@ const SHARING_HINT: &str = "A deployer sees it only if its label shoal.shared-wi
 
 pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> Vec<Finding> {
     let mut refusals = port_conflicts(plan, cluster);
+    refusals.extend(plan.steps.iter().filter_map(|step| proxy_conflict(step, cluster)));
     refusals.extend(plan.steps.iter().filter_map(service_conflict));
     refusals.extend(subnet_conflicts(stack, cluster));
     refusals.extend(
@@ -184,6 +186,26 @@ fn subnet_conflicts(stack: &Stack, cluster: &Cluster) -> Vec<Finding> {
         }
     }
     conflicts
+}
+
+/// A port in host mode is left to the daemon, which knows whether the service can share a node with a proxy.
+fn proxy_conflict(step: &Step<'_>, cluster: &Cluster) -> Option<Finding> {
+    let taken = |spec: &ServiceSpec| {
+        let ports = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
+        ports
+            .filter(|port| matches!(port.protocol.as_str(), "" | "tcp") && port.publish_mode != "host")
+            .map(|port| port.published_port)
+            .find(|number| cluster.proxy_ports.contains(number))
+    };
+    let had = step.deployed.and_then(|old| taken(&old.spec));
+    let number = taken(&step.spec).filter(|number| had != Some(*number))?;
+    Some(Finding::new(
+        format!("services.{}.ports", step.service.key),
+        format!(
+            "port {number} is already in use by the HTTPS ingress: give the service a route with x-shoal.http instead, \
+             publish another port, or run `shoal ingress disable`"
+        ),
+    ))
 }
 
 /// Follows the order of the writes. Only ports in host mode can have several owners.

@@ -373,3 +373,18 @@ fn a_port_is_freed_before_it_is_taken() {
     assert_eq!(text(&plan.findings.refusals), "");
     assert_eq!(plan.steps[0].spec.name, "p_b");
 }
+
+#[test]
+fn a_port_of_the_https_ingress_is_refused_before_any_write() {
+    let mut cluster = cluster();
+    let is_refused = |cluster: &Cluster, port: &str| {
+        let stack = stack(&format!("a: {{image: i, ports: ['{port}']}}"));
+        let found = plan(&stack, cluster, &[], false).findings;
+        text(&found.refusals).contains("in use by the HTTPS ingress")
+    };
+    assert!(!is_refused(&cluster, "80:80"));
+    cluster.proxy_ports = vec![80, 443];
+    assert!(is_refused(&cluster, "80:80"));
+    assert!(!is_refused(&cluster, "8080:80"));
+    assert!(!is_refused(&cluster, "443:443/udp"));
+}
