@@ -73,10 +73,16 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
         may_have_data = count > 0;
     }
+    // After the drain, the plan soon omits the replicas that have left.
+    let plan = plan(s, &node).await?;
     super::api::change(s, &node, |spec| spec["Availability"] = "drain".into()).await?;
     println!("{name}");
     let bound = format!("/shoal/nodes/{node}/bound-replicas");
-    match s.client.get::<Vec<String>>(&bound).await {
+    let bound = s.client.get::<Vec<String>>(&bound).await;
+    if let Some(warning) = warning(&plan, bound.as_deref().unwrap_or_default()) {
+        eprintln!("{warning}");
+    }
+    match bound {
         Ok(replicas) if replicas.is_empty() => {}
         Ok(replicas) => eprintln!(
             "WARNING: these replicas and jobs wait for their data on the node: {}. \
@@ -100,10 +106,31 @@ pub(super) async fn confirm_leaving_data(s: &Session, node: &str, verb: &str) ->
     if is_docker() || !is_interactive() {
         return Ok(());
     }
+    let plan = plan(s, node).await?;
+    question(&plan, node, verb).map_or(Ok(()), |question| confirm_if_interactive(&question))
+}
+
+async fn plan(s: &Session, node: &str) -> Result<DrainPlan> {
     let path = format!("/shoal/nodes/{}/drain-plan", segment(node)?);
     // An earlier release has no plan, and the command itself reports any other failure.
-    let plan = s.client.get::<DrainPlan>(&path).await.unwrap_or_default();
-    question(&plan, node, verb).map_or(Ok(()), |question| confirm_if_interactive(&question))
+    Ok(s.client.get::<DrainPlan>(&path).await.unwrap_or_default())
+}
+
+/// Names the replicas that stop for another reason than data. `bound` are those that wait for their group's.
+fn warning(plan: &DrainPlan, bound: &[String]) -> Option<String> {
+    let names: Vec<&str> = plan
+        .replicas
+        .iter()
+        .filter(|replica| replica.outcome == DrainOutcome::Waits)
+        .filter(|replica| replica.volumes.is_empty() && !bound.contains(&replica.name))
+        .map(|replica| replica.name.as_str())
+        .collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "WARNING: these replicas stop, and no other node takes them: {}. `shoal service explain SERVICE` shows why",
+            names.join(", ")
+        )
+    })
 }
 
 fn question(plan: &DrainPlan, node: &str, verb: &str) -> Option<String> {
@@ -170,6 +197,20 @@ async fn named_volumes(s: &Session, node: &str) -> Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_replica_without_data_that_no_node_takes_is_named() {
+        let replicas = json!([
+            {"Name": "web.1", "Outcome": "waits"},
+            {"Name": "db.1", "Outcome": "waits", "Volumes": ["data"]},
+            {"Name": "worker.1", "Outcome": "waits"},
+            {"Name": "api.1", "Outcome": "moves"},
+        ]);
+        let plan: DrainPlan = serde_json::from_value(json!({"Replicas": replicas})).expect("a plan");
+        let text = warning(&plan, &["worker.1".into()]).expect("a warning");
+        assert!(text.contains("takes them: web.1. "), "{text}");
+        assert_eq!(warning(&DrainPlan::default(), &[]), None);
+    }
 
     #[test]
     fn only_replicas_that_leave_their_data_raise_a_question() {

@@ -11,7 +11,7 @@ use shoal_node_core_backup::restoring;
 use shoal_node_core_cluster::scheduler::filter::disk;
 use shoal_node_core_cluster::volumes::records;
 use shoal_node_core_cluster::volumes::restore::Restore;
-use shoal_raft_objects::{CopyState, NodeId};
+use shoal_raft_objects::{Availability, CopyState, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A node, and the names that the version's items get there.
@@ -219,10 +219,23 @@ impl Scheduler {
         is_alone: bool,
         plan: &RestorePlan,
     ) -> Result<Destination> {
-        let (node, state) = (
+        let (mut node, state) = (
             self.nearest_node(order, choice)?,
             self.state()?.unwrap_or_default(),
         );
+        // No service could use the copy on a drained node, which may be about to leave the cluster.
+        let own = state.node(&NodeId::from(node.id.as_str()));
+        if own.is_some_and(|own| own.spec.availability == Availability::Drain)
+            && choice.subject.kind == SourceKind::Service
+            && !choice.subject.is_global()
+            && fixed_node(order, choice)?.is_none()
+        {
+            let others = self.nodes().into_iter().filter(|other| {
+                let known = state.node(&NodeId::from(other.id.as_str()));
+                known.is_some_and(|known| known.is_schedulable() && disk::fault(known).is_none())
+            });
+            node = others.min_by(|a, b| a.id.cmp(&b.id)).unwrap_or(node);
+        }
         let planned = plan.steps.iter().filter(|step| step.node_id == node.id);
         let mut taken: BTreeSet<_> = planned
             .flat_map(|step| {

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use shoal_api_backend::{Error, Nodes, Result};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
-use shoal_node_core_cluster::{manager_count, roles};
+use shoal_node_core_cluster::{PROPOSAL_WRITES_MAX, manager_count, roles, volumes};
 use shoal_raft_consensus::{Member, State};
 use shoal_raft_objects::{Kind, Membership, Node, NodeId, Role, Write};
 use std::sync::Arc;
@@ -92,6 +92,16 @@ impl Nodes for Control {
         let cluster = state
             .cluster()
             .ok_or_else(|| Error::not_found("no cluster found"))?;
+        let mut has_more = true;
+        while has_more {
+            let stored = self.manager.ledger.change(|state| {
+                let mut writes = volumes::before_removal(state, &node);
+                let count = writes.len();
+                writes.truncate(PROPOSAL_WRITES_MAX);
+                Ok((writes, count))
+            });
+            has_more = stored.await? > PROPOSAL_WRITES_MAX;
+        }
         // Its certificates are refused from the same moment on.
         let writes = vec![
             Write::Update {

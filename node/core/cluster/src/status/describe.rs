@@ -101,6 +101,13 @@ fn reason(state: &State, service: &Service, slot: &Slot, replica: &Replica) -> S
         Code::UpdateWaiting => update_wait(state, service, slot).map_or_else(String::new, |(_, why)| why),
         _ if replica.phase == ReplicaPhase::Failed => "the restart policy allows no further attempt".into(),
         _ if replica.phase == ReplicaPhase::Running => "it runs again after repeated failures".into(),
+        Code::Pending if task.status.state == TaskState::Pending => {
+            let why = task::waits_for(state, task);
+            match volumes::pins::advice(state, service) {
+                Some(advice) => format!("{why}; {advice}"),
+                None => why,
+            }
+        }
         _ => task::waits_for(state, task),
     }
 }

@@ -16,6 +16,7 @@ mod placement;
 mod plan;
 pub mod records;
 pub(crate) mod rejoined;
+mod removal;
 pub mod restore;
 pub mod restore_hold;
 mod sole;
@@ -34,6 +35,7 @@ pub(crate) use placement::{
     Binding, binding, describe, excluded, is_misplaced, is_ruled_out, last_user, preferred,
 };
 pub use plan::{note_silent_nodes, plan, warnings};
+pub use removal::before_removal;
 pub(crate) use shoal_api_types::labels::Affinity;
 pub use shoal_node_core_host::data::{data_folder, is_system_path};
 pub(crate) use sole::{must_stay, written};

@@ -1,11 +1,11 @@
 //! A deploy pins a service to a node's id for a folder that it uses in place, or for a loopback port. No other host ever has that
-//! id, so the pin follows the data when a restore replaces the node, and a port's pin ends when the node is evacuated.
+//! id, so the pin follows the data when a restore replaces the node, and a port's pin ends when the node is evacuated or removed.
 
 use crate::task::is_lost;
 use shoal_api_types::labels::ServiceOptions;
 use shoal_api_types::swarm::run_options;
 use shoal_node_core_host::data::{host_path, is_system_path};
-use shoal_raft_objects::{NodeId, Service, ServiceSpec, TaskSpec, Write};
+use shoal_raft_objects::{Availability, NodeId, Service, ServiceSpec, TaskSpec, Write};
 use shoal_raft_store::State;
 
 const PIN: &str = "node.id==";
@@ -30,9 +30,28 @@ pub fn port_pin(spec: &ServiceSpec) -> Option<&str> {
 
 /// Lets such services leave `node`, like those whose data holds them. The next deploy pins them where they then run.
 pub fn release_port_pins(state: &State, node: &NodeId) -> Vec<Write> {
-    let services = state.services().iter();
-    let pinned = services.filter(|service| port_pin(&service.spec) == Some(node.as_str()));
-    pinned.map(|service| rewrite(service, node, None)).collect()
+    let pinned = pinned_by_port(state, node);
+    pinned.map(|service| release(service, node)).collect()
+}
+
+pub(super) fn pinned_by_port<'a>(state: &'a State, node: &'a NodeId) -> impl Iterator<Item = &'a Service> {
+    let services = state.services().iter().map(|service| &**service);
+    services.filter(move |service| port_pin(&service.spec) == Some(node.as_str()))
+}
+
+pub(super) fn release(service: &Service, node: &NodeId) -> Write {
+    rewrite(service, node, None)
+}
+
+/// For a service that waits for a drained node because of its port: how it leaves, if that node will not return.
+pub(crate) fn advice(state: &State, service: &Service) -> Option<String> {
+    let node = state.node(&NodeId::from(port_pin(&service.spec)?))?;
+    let name = node.display_name();
+    (node.spec.availability == Availability::Drain).then(|| {
+        format!(
+            "its loopback port holds it on {name}, until `shoal node drain --move-volumes {name}` releases it"
+        )
+    })
 }
 
 /// The node to which a deployed service is pinned, if that is down or removed.

@@ -5,6 +5,7 @@ mod forgotten_moves;
 mod guard;
 mod network_folders;
 mod placement;
+mod removal;
 mod restored_states;
 mod sets;
 mod sole;
