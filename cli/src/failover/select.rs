@@ -150,8 +150,11 @@ async fn find(client: &mut Client, record: &Record, name: &str, scope: Scope) ->
             client: candidate,
             info,
         };
+        // A home that has left the cluster must not take the context back from a manager.
+        let has_left = record.current != record.home && server.info.local_node_state == "inactive";
+        let needs_home = (scope == Scope::Home && !has_left) || hosts.len() == 1;
         match record.standing(&server.info) {
-            Standing::Member | Standing::Outside if is_home && (scope == Scope::Home || hosts.len() == 1) => {
+            Standing::Member | Standing::Outside if is_home && needs_home => {
                 return Ok(server);
             }
             Standing::Member if reaches_leader(&server.client).await => {

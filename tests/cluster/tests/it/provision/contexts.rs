@@ -279,6 +279,8 @@ fn contexts_work_while_the_first_server_is_off() {
             notes.contains(&format!("{first_url} {note}")) && notes.contains(&second_url),
             "{notes}"
         );
+        let advice = format!("context update {name} --docker host={second_url}");
+        servers.refuses(&format!("-c {name} volume rm data"), &[&advice]);
     }
     servers.shoal(&remedy);
     assert_eq!(servers.shoal("volume rm data"), "data");
