@@ -17,6 +17,7 @@ use shoal_node_core_backup::target::repository;
 use shoal_node_core_backup::wanted::Wanted;
 use shoal_node_core_backup::{approval, history, runs, serials, timing};
 use shoal_node_core_cluster::keys::Key;
+use shoal_node_core_cluster::moves;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use std::time::{Duration, Instant};
 
@@ -367,12 +368,30 @@ impl Scheduler {
     }
 
     pub(crate) async fn fail<T>(&self, source: &Source, error: JobError) -> Result<T> {
+        if let Some(obstacle) = self
+            .move_of(source)
+            .filter(|_| error.kind != FailureKind::Discontinued)
+        {
+            // No failure is stored: the schedule tries again, and the source becomes overdue if this lasts.
+            return Err(Error::conflict(format!("{}; {obstacle}", error.message)));
+        }
         let error = explain_failure(source, error);
         self.update(source, is_same, |stored| {
             records::attempted(&mut stored.failure, Some(&error), now())
         })
         .await?;
         Err(api_error(error))
+    }
+
+    /// Describes the move of the source's data, which stops its tasks and locks its volumes.
+    fn move_of(&self, source: &Source) -> Option<String> {
+        let subject = &source.subject;
+        let state = self
+            .state()
+            .ok()?
+            .filter(|_| subject.kind == SourceKind::Service)?;
+        let mut names = subject.volumes.iter().chain(&subject.folders);
+        names.find_map(|name| Some(format!("{name} is being moved: {}", moves::remedy(&state, name)?)))
     }
 }
 
