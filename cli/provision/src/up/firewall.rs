@@ -56,7 +56,11 @@ pub(super) async fn update(host: &Host, survey: &Survey, server: &Server, change
     )
     .await
     .with_context(|| format!("could not open the cluster's ports in {firewall}"))?;
-    for (verb, addresses) in [("opened", added), ("closed", removed)] {
+    let opened = match added.is_empty() || kept.is_empty() {
+        true => added,
+        false => format!("{added}, in addition to {kept}"),
+    };
+    for (verb, addresses) in [("opened", opened), ("closed", removed)] {
         if !addresses.is_empty() {
             host.report(format_args!(
                 "{verb} {tcp}/tcp and {udp}/udp in {firewall} to {addresses}"

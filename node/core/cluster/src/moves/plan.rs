@@ -120,11 +120,18 @@ fn check_current(state: &State, name: &str, source: &Node) -> Result<(), String>
         "if this copy is the right one, run `shoal volume use {}/{name}` first",
         source.display_name()
     );
+    let is_kept_version = name
+        .rsplit_once(".until")
+        .is_some_and(|(_, time)| time.parse::<u64>().is_ok());
     match (
         records::get(state, name, &source.id).map(|copy| copy.state),
         other,
     ) {
         (None, _) if source.holds_volume(name, VolumeStorage::Local) => Ok(()),
+        (None | Some(CopyState::Removed), _) if is_kept_version => Err(
+            "a kept version stays on its node: `shoal data ls NAME` lists it, and `shoal data restore NAME --version VERSION -o FILE` fetches it"
+                .into(),
+        ),
         (None | Some(CopyState::Removed), _) => Err("the node has no such volume".into()),
         (Some(CopyState::External), _) => Err("it belongs to a plugin or mounts a device".into()),
         (Some(CopyState::Current), _) | (Some(CopyState::Found | CopyState::Reserved), None) => Ok(()),
