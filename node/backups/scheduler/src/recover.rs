@@ -37,6 +37,10 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
     (target.id, target.name) = (state.target.clone().into(), state.target.clone());
     let is_member = !swarm.is_single_host();
     check_host(&scheduler, &target, is_member)?;
+    if state.has_swarm && !is_member {
+        // Before the images, whose download takes minutes.
+        swarm.choose_addresses(&request.init)?;
+    }
 
     let snapshots = list_snapshots(&scheduler, &target, &state.sources).await;
     // Tasks start as soon as the state is restored, so their images come first.
@@ -52,6 +56,7 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
     if images > 0 && cluster.is_some_and(|cluster| !cluster.trust_policy.is_empty()) {
         warnings.push(UNTRUSTED.into());
     }
+    warnings.extend(newer_data(&state.sources, &snapshots));
     let stored = swarm.stored::<BackupTarget>().await?;
     let lost = state
         .other_targets
@@ -90,6 +95,22 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
         images,
         sources: sources.map(|source| source.name).collect(),
         warnings,
+    })
+}
+
+/// A warning if data is newer than the state, whose specs and secrets may not fit it.
+fn newer_data(sources: &[Source], snapshots: &BTreeMap<String, Vec<StoredSnapshot>>) -> Option<String> {
+    let newer = sources.iter().filter(|source| {
+        let all = snapshots.get(&source.repository);
+        all.is_some_and(|all| !serials::later(source, all).is_empty())
+    });
+    let names = Vec::from_iter(newer.map(|source| source.name.as_str()));
+    (!names.is_empty()).then(|| {
+        format!(
+            "the data of {} is newer than this state: if you deployed or changed a secret after the state was saved, deploy \
+             the current project too, and then run `shoal data restore NAME` for data that could not be restored before",
+            names.join(", ")
+        )
     })
 }
 

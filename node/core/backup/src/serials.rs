@@ -57,15 +57,23 @@ pub fn is_data_ahead(source: &Source, all: &[Source], found: &JobReport) -> bool
         })
 }
 
+/// The source's snapshots after the last one that it has recorded.
+pub fn later<'a>(source: &Source, all: &'a [StoredSnapshot]) -> Vec<&'a StoredSnapshot> {
+    let Some(last) = &source.last else {
+        return Vec::new();
+    };
+    let own = all.iter().find(|snapshot| snapshot.id == last.snapshot);
+    let since = own.map_or(last.time, |snapshot| snapshot.time);
+    Vec::from_iter(retention::good(source, all).filter(|snapshot| snapshot.time > since))
+}
+
 /// Brings a recovered source up to the snapshots that are later than the saved state. Each has raised the count of the copy that
 /// it was taken from, so a copy that a failover or a restore has left is behind.
 pub fn catch_up(source: &mut Source, all: &[StoredSnapshot]) {
     let Some(last) = &source.last else {
         return;
     };
-    let own = all.iter().find(|snapshot| snapshot.id == last.snapshot);
-    let since = own.map_or(last.time, |snapshot| snapshot.time);
-    let later = Vec::from_iter(retention::good(source, all).filter(|snapshot| snapshot.time > since));
+    let later = later(source, all);
     let Some(latest) = later.iter().max_by_key(|snapshot| snapshot.time) else {
         return;
     };

@@ -416,3 +416,37 @@ fn a_deploy_makes_the_saved_state_due_at_most_every_ten_minutes() {
     // The state has the change, or the time comes from a wrong clock.
     assert_eq!([next(5, 60), next(DAY, 60)], [Some(3 * HOUR); 2]);
 }
+
+#[test]
+fn data_that_is_later_than_an_outdated_state_makes_that_due_at_once() {
+    let next = |changed: i64, target: &str, began: i64| {
+        let state = Source {
+            active: true,
+            last: source(Some(10)).last,
+            ..Wanted::cluster("t").source()
+        };
+        let mut data = source(Some(began));
+        (data.target, data.subject.kind) = (target.into(), SourceKind::Service);
+        data.last.as_mut().unwrap().duration_ms = 4000;
+        let mut all: Vec<BackupSource> = vec![state.into()];
+        timing::refresh_after_change(&mut all, at(changed), at(55));
+        all.push(data.into());
+        // A later discovery does not postpone it.
+        for now in [100, 105] {
+            timing::refresh_after_change(&mut all, at(changed), at(now));
+        }
+        timing::next(&all[0].source, at(105)).map(|next| next.seconds - START)
+    };
+    // The second backup ended after the state was saved.
+    assert_eq!([next(50, "t", 90), next(50, "t", 8)], [Some(101); 2]);
+    assert_eq!([next(50, "t", 2), next(50, "other", 90)], [Some(611); 2]);
+    assert_eq!(next(5, "t", 90), Some(3 * HOUR));
+}
+
+#[test]
+fn a_recovery_finds_the_snapshots_that_its_state_does_not_know() {
+    let all = [snapshot(10), snapshot(20)];
+    let later = |last: i64| crate::serials::later(&source(Some(last)), &all);
+    assert_eq!(later(10), [&all[1]]);
+    assert!(later(20).is_empty());
+}

@@ -111,13 +111,15 @@ pub(crate) fn request_refresh(cluster: &mut Source, urgent: bool, now: Timestamp
     }
 }
 
+fn is_refresh_due(cluster: &Source, last: &GoodBackup, now: Timestamp) -> bool {
+    last.time < cluster.since && cluster.since <= now
+}
+
 /// Makes each saved state due that is from before the last promotion: a recovery from it would return to the old owner's data.
 pub fn refresh_after_promotion(all: &mut [BackupSource], promoted: Timestamp, now: Timestamp) {
     for BackupSource { source, .. } in all {
-        let is_outdated = |last: &GoodBackup| {
-            let is_due = last.time < source.since && source.since <= now;
-            last.time < promoted && promoted <= now && !is_due
-        };
+        let is_outdated =
+            |last: &GoodBackup| last.time < promoted && promoted <= now && !is_refresh_due(source, last, now);
         if source.subject.kind == SourceKind::Cluster && source.last.as_ref().is_some_and(is_outdated) {
             request_refresh(source, true, now);
         }
@@ -141,12 +143,22 @@ pub fn last_change(state: &State) -> Option<Timestamp> {
     all.max().map(|time| Timestamp::from_unix_nanos(time.0.into()))
 }
 
-/// Makes each saved state due that is from before the last change: a recovery from it would run old specs on newer data.
+/// Makes each saved state due that is from before the last change. It is due at once if its target has later data, because a
+/// recovery would run old specs and secrets on that.
 pub fn refresh_after_change(all: &mut [BackupSource], changed: Timestamp, now: Timestamp) {
+    let data_ends = Vec::from_iter(all.iter().filter_map(|BackupSource { source, .. }| {
+        let last = source.last.as_ref()?;
+        let end = last.time.seconds.saturating_add((last.duration_ms / 1000) as i64);
+        (source.subject.kind == SourceKind::Service).then(|| (source.target.clone(), end))
+    }));
     for BackupSource { source, .. } in all {
-        let is_outdated = |last: &GoodBackup| last.time < changed && changed <= now;
-        if source.subject.kind == SourceKind::Cluster && source.last.as_ref().is_some_and(is_outdated) {
-            request_refresh(source, false, now);
+        let Some(last) = &source.last else { continue };
+        let is_outdated = last.time < changed && changed <= now;
+        if source.subject.kind == SourceKind::Cluster && is_outdated && !is_refresh_due(source, last, now) {
+            let has_later_data = data_ends.iter().any(|(target, end)| {
+                *target == source.target && last.time.seconds < *end && *end <= now.seconds
+            });
+            request_refresh(source, has_later_data, now);
         }
     }
 }

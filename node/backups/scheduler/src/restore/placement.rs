@@ -44,8 +44,17 @@ impl Scheduler {
         if wanted.is_empty()
             || (is_active && items(subject).next().is_some() && !wanted.iter().any(is_mounted))
         {
+            let backup = choice.backup.as_ref();
+            let remedy = match state.is_some() && backup.is_some_and(|backup| backup.source.awaits_restore) {
+                true => format!(
+                    "the recovered state is from another deploy, so deploy the current project with `shoal stack deploy \
+                     --detach`, and then run `shoal data restore {}`",
+                    choice.name
+                ),
+                false => "change its mounts first, or fetch a copy with --as".to_owned(),
+            };
             return Err(Error::conflict(format!(
-                "the snapshot has {}, but {} now mounts {}: change its mounts first, or fetch a copy with --as",
+                "the snapshot has {}, but {} now mounts {}: {remedy}",
                 choice.items.join(", "),
                 subject.owner,
                 Vec::from_iter(items(subject).cloned()).join(", ")

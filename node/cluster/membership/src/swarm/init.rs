@@ -24,12 +24,21 @@ use shoal_raft_objects::{
     Annotations, CaState, Cluster, ClusterId, ClusterSpec, FeatureLevel, Network, NetworkId, NetworkSpec,
     Node, NodeId, NodeSpec, NodeState, Proposal, Role, Write,
 };
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 const SUBNET_SIZE: u32 = 24;
 const DATA_PATH_PORT: u32 = 4789;
 
 impl Swarm {
+    /// The addresses that a new cluster would listen on, advertise, and use for its data path.
+    pub fn choose_addresses(&self, request: &InitRequest) -> Result<(SocketAddr, SocketAddr, String)> {
+        let listen = address::listen(&request.listen_addr)?;
+        let default = &self.inner.default_advertise_addr;
+        let advertise = address::advertise(&request.advertise_addr, default, listen, None)?;
+        Ok((listen, advertise, address::data_path(&request.data_path_addr)?))
+    }
+
     /// With the settings and objects of `backup`, if there is one.
     pub(super) async fn start_cluster(&self, request: InitRequest, backup: Option<State>) -> Result<String> {
         let _guard = self.inner.changing.lock().await;
@@ -37,14 +46,7 @@ impl Swarm {
             Err(_) if request.force_new_cluster => return self.recover(&request).await,
             free => free?,
         }
-        let listen = address::listen(&request.listen_addr)?;
-        let advertise = address::advertise(
-            &request.advertise_addr,
-            &self.inner.default_advertise_addr,
-            listen,
-            None,
-        )?;
-        let data_path = address::data_path(&request.data_path_addr)?;
+        let (listen, advertise, data_path) = self.choose_addresses(&request)?;
         let pool = pool(&request)?;
         let node_spec = NodeSpec {
             role: Role::Manager,
