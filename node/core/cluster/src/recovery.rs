@@ -16,6 +16,9 @@ use std::time::Duration;
 /// its tasks must not be replaced meanwhile.
 const RETURN: Duration = Duration::from_secs(20);
 
+/// Begins the node labels that `shoal swarm up` keeps for itself. They describe one server, such as by its ssh address.
+const PROVISIONED: &str = "shoal-";
+
 /// All nodes as they are once `survivor` is the only manager. The other managers become workers and keep their tasks.
 pub fn nodes_with_one_manager(state: &State, survivor: &NodeId, manager: &ManagerStatus) -> Vec<Node> {
     let changed = state.nodes().iter().map(|node| {
@@ -193,16 +196,18 @@ pub fn start_completed(service: &Service, done: &[Task], ids: &mut dyn IdSource)
 
 /// A warning for each node with labels: constraints may need them on the nodes that replace it.
 pub fn lost_labels(state: &State) -> Vec<String> {
-    let labelled = state.nodes().iter().filter(|node| !node.spec.labels.is_empty());
-    let warnings = labelled.map(|node| {
+    let warnings = state.nodes().iter().filter_map(|node| {
         let labels: Vec<_> = node
             .spec
             .labels
             .iter()
+            .filter(|(key, _)| !key.starts_with(PROVISIONED))
             .map(|(key, value)| format!("{key}={value}"))
             .collect();
         let (name, labels) = (&node.description.hostname, labels.join(", "));
-        format!("add the labels of the former node {name} to the node that replaces it: {labels}")
+        (!labels.is_empty()).then(|| {
+            format!("add the labels of the former node {name} to the node that replaces it: {labels}")
+        })
     });
     warnings.collect()
 }
@@ -211,6 +216,29 @@ pub fn lost_labels(state: &State) -> Vec<String> {
 mod tests {
     use super::*;
     use shoal_raft_objects::cluster::UnlockKeyText;
+
+    #[test]
+    fn a_former_servers_ssh_address_is_no_lost_label() {
+        let node = |name: &str, keys: &[&str]| {
+            let mut node = Node {
+                id: name.into(),
+                ..Node::default()
+            };
+            node.description.hostname = name.into();
+            node.spec.labels = keys.iter().map(|key| (key.to_string(), "x".to_owned())).collect();
+            Write::Create(node.into())
+        };
+        let proposal = Proposal {
+            writes: vec![node("a", &["shoal-ssh"]), node("b", &["disk", "shoal-ssh"])],
+            ..Default::default()
+        };
+        let mut state = State::default();
+        state.apply(5, &proposal);
+        assert_eq!(
+            lost_labels(&state),
+            ["add the labels of the former node b to the node that replaces it: disk=x"]
+        );
+    }
 
     #[test]
     fn a_backup_holds_no_credentials_of_the_cluster() {
