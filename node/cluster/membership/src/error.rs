@@ -15,6 +15,8 @@ pub(crate) const ALREADY: &str = "This node is already part of a swarm. Use \"do
                                   one.";
 pub(crate) const LEAVE_CLOSED_LOG: &str = "This node is a manager that could not open its Raft log. Leaving erases that log. Use `--force` \
                                            to ignore this message.";
+pub(crate) const LEAVE_DEMOTING: &str = "This node was demoted, but is still a manager. Repeat the command when `shoal node ls` shows it \
+                                         as a worker, which needs a majority of the managers.";
 pub(crate) const NOT_PART: &str = "This node is not part of a swarm";
 
 /// Why this node could not join or leave a cluster, or resume its membership.

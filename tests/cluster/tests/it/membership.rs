@@ -124,13 +124,8 @@ fn nodes_join_change_roles_leave_and_are_removed() {
         ],
     );
     docker(first, "node demote host2");
-    await_nodes(
-        first,
-        &["host1 Ready Leader", "host2 Ready", "host3 Ready Reachable"],
-    );
-    eventually("the demoted node leaves", LIMIT, || {
-        (second.api("POST", "/swarm/leave", None).status == 200).then_some(())
-    });
+    // The leave waits for the demotion.
+    docker(second, "swarm leave");
     assert_eq!(state(second), "inactive");
     await_nodes(
         first,

@@ -14,6 +14,11 @@ use shoal_node_core_cluster::{PROPOSAL_WRITES_MAX, manager_count, roles, volumes
 use shoal_raft_consensus::{Member, State};
 use shoal_raft_objects::{Kind, Membership, Node, NodeId, Role, Write};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a removal waits for the node's demotion to take effect.
+const DEMOTION_TIMEOUT: Duration = Duration::from_secs(5);
+const DEMOTION_INTERVAL: Duration = Duration::from_millis(100);
 
 #[async_trait]
 impl Nodes for Control {
@@ -85,8 +90,16 @@ impl Nodes for Control {
     }
 
     async fn remove_node(&self, id: &str, force: bool) -> Result<()> {
-        let state = self.manager.ledger.current().await?;
-        let node = self.find_node(&state, id)?;
+        let began = Instant::now();
+        let (state, node) = loop {
+            let state = self.manager.ledger.current().await?;
+            let node = self.find_node(&state, id)?;
+            let is_being_demoted = node.spec.role == Role::Worker && node.manager.is_some();
+            if !is_being_demoted || began.elapsed() > DEMOTION_TIMEOUT {
+                break (state, node);
+            }
+            tokio::time::sleep(DEMOTION_INTERVAL).await;
+        };
         let members = Members(self.manager.ledger.consensus().members());
         roles::may_remove(&members, &node, force).map_err(error::precondition)?;
         let cluster = state

@@ -8,12 +8,33 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_wire::membership::LeaveRequest;
 use shoal_node_core_cluster::roles::Members as _;
 use shoal_node_manager::{Manager, Members};
-use std::time::Duration;
+use shoal_raft_objects::Role;
+use std::time::{Duration, Instant};
 
 /// Timeout for notifying the other managers before a forced leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a leave waits for this node's demotion to take effect.
+const DEMOTION_TIMEOUT: Duration = Duration::from_secs(20);
+const DEMOTION_INTERVAL: Duration = Duration::from_millis(100);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Swarm {
+    /// `node demote` returns before the node has stopped its manager.
+    pub(super) async fn await_demotion(&self) -> Result<()> {
+        if let Some(manager) = self.membership().and_then(|member| member.manager()) {
+            // This manager's state may not have the demotion yet.
+            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, manager.ledger.current()).await;
+        }
+        let began = Instant::now();
+        while self.membership().is_some_and(|member| is_being_demoted(&member)) {
+            if began.elapsed() > DEMOTION_TIMEOUT {
+                return Err(Error::unavailable(error::LEAVE_DEMOTING));
+            }
+            tokio::time::sleep(DEMOTION_INTERVAL).await;
+        }
+        Ok(())
+    }
+
     pub(super) async fn leave_cluster(&self, force: bool) -> Result<()> {
         let _guard = self.inner.changing.lock().await;
         let Some(membership) = self.membership() else {
@@ -69,6 +90,18 @@ impl Swarm {
             );
         }
     }
+}
+
+fn is_being_demoted(membership: &Membership) -> bool {
+    let me = membership.credentials.identity();
+    let Some(manager) = membership.manager() else {
+        return me.role == Role::Worker && membership.saved().raft_id.is_some();
+    };
+    let state = manager.ledger.state();
+    me.role == Role::Worker
+        || state
+            .node(&me.node)
+            .is_some_and(|node| node.spec.role == Role::Worker)
 }
 
 /// Has the leader remove this manager from Raft, if the quorum allows it.

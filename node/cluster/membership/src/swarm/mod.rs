@@ -235,6 +235,9 @@ impl shoal_api_backend::Swarm for Swarm {
     }
 
     async fn leave(&self, force: bool) -> Result<()> {
+        if !force {
+            self.await_demotion().await?;
+        }
         let has_closed_log =
             |member: Arc<Membership>| member.manager().is_none() && member.saved().raft_id.is_some();
         if !force && self.membership().is_some_and(has_closed_log) {
