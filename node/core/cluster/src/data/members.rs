@@ -76,6 +76,10 @@ fn next(state: &State, previous: &Volume, spec: &ServiceSpec, slots: BTreeSet<u6
 }
 
 fn update(state: &State, copy: &mut Volume, spec: &ServiceSpec, mut slots: BTreeSet<u64>) {
+    // It only visits the data, and its entry would outlast it.
+    if crate::one_off::is_one_off(spec) {
+        return;
+    }
     let is_removed = |member: &DataMember| state.service_named(&member.service).is_none();
     let old = entry(copy, &spec.name);
     slots.extend(old.iter().flat_map(|old| &old.slots));

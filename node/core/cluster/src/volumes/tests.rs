@@ -223,3 +223,36 @@ impl World {
         assert!(self.places(name).contains(reason), "{}", self.places(name));
     }
 }
+
+#[test]
+fn a_one_off_run_is_no_member_of_the_data_that_it_mounts() {
+    let mut world = World::new();
+    world.deploy(spec("db", STRICT, "data", 1));
+    let node = world.places("db");
+    let run = json!({"Name": "run", "Mode": {"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}},
+        "Labels": {"stack.one-off": "run", "shoal.volumes.affinity": "none"},
+        "TaskTemplate": {"Placement": {"Constraints": [format!("node.id=={node}")]}, "ContainerSpec": {"Image": "i",
+            "Mounts": [{"Type": "volume", "Source": "data", "Target": "/data", "ReadOnly": true}]}}});
+    world.deploy(serde_json::from_value(run).expect("a spec"));
+    assert_eq!(world.places("run"), node);
+    world.remove("run");
+    let members = crate::data::current(&world.state).flat_map(|copy| &copy.members);
+    assert_eq!(
+        Vec::from_iter(members.map(|member| member.service.as_str())),
+        ["db"]
+    );
+}
+
+#[test]
+fn the_volume_of_an_image_prevents_a_rebalance_unless_the_affinity_is_none() {
+    for (affinity, is_refused) in [("strict", true), ("none", false)] {
+        let mut world = World::new();
+        let web = json!({"Name": "web", "Mode": {"Replicated": {"Replicas": 2}},
+            "Labels": {"shoal.compose": "true", "shoal.volumes.affinity": affinity},
+            "TaskTemplate": {"ContainerSpec": {"Image": "i"}}});
+        world.deploy(serde_json::from_value(web).expect("a spec"));
+        let service = world.state.service_named("web").expect("a service");
+        let obstacle = crate::replacement::overlap::obstacle(&world.state, service);
+        assert_eq!(obstacle.is_some(), is_refused, "{affinity}: {obstacle:?}");
+    }
+}
