@@ -4,6 +4,10 @@ name: shop
 # The programs are shell scripts around psql, so all images start from PostgreSQL's.
 x-postgres: &postgres ${POSTGRES_IMAGE:-postgres:17-alpine}
 
+# The clients inherit the image's VOLUME, and keep nothing in it. Remove this from a service that gets a volume.
+x-stateless: &stateless
+  shoal.volumes.affinity: none
+
 x-client: &client
   init: true
   stop_signal: SIGTERM
@@ -11,8 +15,6 @@ x-client: &client
   environment:
     PGHOST: db
   secrets: [db_password]
-  # They inherit the image's VOLUME, and keep nothing in it.
-  x-shoal: {volumes: {affinity: none}}
   depends_on:
     migrate: {condition: service_completed_successfully}
 
@@ -40,6 +42,8 @@ services:
     build: {context: ., target: migrate, args: {BASE: *postgres}}
     depends_on:
       db: {condition: service_healthy}
+    deploy:
+      labels: *stateless
 
   web:
     <<: *client
@@ -54,6 +58,7 @@ services:
       test: wget -qO- http://127.0.0.1:8080/
       interval: 2s
     deploy:
+      labels: *stateless
       update_config: {order: start-first, failure_action: rollback}
 
   worker:
@@ -61,6 +66,7 @@ services:
     build: {context: ., target: worker, args: {BASE: *postgres}}
     restart: unless-stopped
     deploy:
+      labels: *stateless
       replicas: 3
 
   # The cluster runs it each night. Compose has no schedules and runs it once.
@@ -70,6 +76,7 @@ services:
     command: [sql, -c, "DELETE FROM orders WHERE shipped < now() - interval '30 days'"]
     deploy:
       labels:
+        <<: *stateless
         shoal.cron: 0 3 * * *
         shoal.cron.timezone: Europe/Berlin
 
