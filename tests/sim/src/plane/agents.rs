@@ -264,6 +264,13 @@ impl Agent {
         self.unsent.clear();
     }
 
+    /// Tasks whose container is starting or running here. After a reboot, the managers may know of others.
+    pub fn started(&self) -> impl Iterator<Item = &Task> {
+        let all = self.held.values();
+        all.filter(|held| has_container(held.state) && !held.lost)
+            .map(|held| &*held.task)
+    }
+
     /// Tasks that have a running container here.
     pub fn running(&self) -> impl Iterator<Item = &TaskId> {
         self.held

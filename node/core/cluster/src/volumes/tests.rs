@@ -160,6 +160,20 @@ impl World {
         self.settle();
     }
 
+    fn at_level(level: shoal_raft_objects::FeatureLevel) -> World {
+        let mut world = World::new();
+        for node in world.state.clone().nodes().iter() {
+            let mut node = Node::clone(node);
+            node.description.set_feature_level(level);
+            let touched = node.meta.touched;
+            world.write(vec![Write::Update {
+                touched,
+                object: node.into(),
+            }]);
+        }
+        world
+    }
+
     fn set(&mut self, name: &str, availability: Availability) {
         let mut node = Node::clone(self.state.node(&name.into()).expect("a node"));
         node.spec.availability = availability;

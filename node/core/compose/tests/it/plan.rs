@@ -378,13 +378,16 @@ fn a_port_is_freed_before_it_is_taken() {
 fn a_port_of_the_https_ingress_is_refused_before_any_write() {
     let mut cluster = cluster();
     let is_refused = |cluster: &Cluster, port: &str| {
-        let stack = stack(&format!("a: {{image: i, ports: ['{port}']}}"));
+        let stack = stack(&format!("a: {{image: i, ports: [{{{port}}}]}}"));
         let found = plan(&stack, cluster, &[], false).findings;
         text(&found.refusals).contains("in use by the HTTPS ingress")
     };
-    assert!(!is_refused(&cluster, "80:80"));
+    assert!(!is_refused(&cluster, "published: 80, target: 80"));
     cluster.proxy_ports = vec![80, 443];
-    assert!(is_refused(&cluster, "80:80"));
-    assert!(!is_refused(&cluster, "8080:80"));
-    assert!(!is_refused(&cluster, "443:443/udp"));
+    assert!(is_refused(&cluster, "published: 80, target: 80"));
+    assert!(!is_refused(&cluster, "published: 8080, target: 80"));
+    assert!(!is_refused(
+        &cluster,
+        "published: 443, target: 443, protocol: udp"
+    ));
 }

@@ -4,7 +4,7 @@
 use shoal_node_core_cluster::moves;
 use shoal_raft_objects::MovePhase::{self, *};
 use shoal_raft_objects::{
-    Availability, Cluster, FeatureLevel, MoveOutcome, NodeId, ReplicaMove, StopReason, TaskState, Write,
+    Availability, Cluster, FeatureLevel, MoveOutcome, NodeId, ReplicaMove, StopReason, Write,
 };
 use shoal_tests_sim::plane::story;
 use shoal_tests_sim::plane::world::World;
@@ -62,11 +62,8 @@ impl Model {
 
     /// Slot and node of every container that may write, whatever the managers know.
     fn containers(&self) -> Vec<(u64, NodeId)> {
-        let held = self.world.hosts.values().flat_map(|host| host.agent.held());
-        let started = held.filter(|(_, _, state)| (TaskState::Starting..=TaskState::Running).contains(state));
-        started
-            .map(|(_, task, _)| (task.slot, task.node_id.clone()))
-            .collect()
+        let started = self.world.hosts.values().flat_map(|host| host.agent.started());
+        started.map(|task| (task.slot, task.node_id.clone())).collect()
     }
 
     /// Moves the replica, or cancels its move.

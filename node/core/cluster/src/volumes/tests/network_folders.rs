@@ -4,7 +4,7 @@ use super::{GROUP, World, spec};
 use crate::data;
 use crate::volumes::records;
 use crate::volumes::survey::{self, Reports};
-use shoal_raft_objects::{FeatureLevel, FoundVolume, VolumeQuery, Write};
+use shoal_raft_objects::{FeatureLevel, FoundVolume, VolumeQuery};
 
 const PATH: &str = "/mnt/nas/app";
 
@@ -35,16 +35,7 @@ fn folder(external: bool, substitute: bool) -> Option<FoundVolume> {
 
 /// Of n1 and n2, which both had the mount.
 fn waiting() -> World {
-    let mut world = World::new();
-    for node in world.state.clone().nodes().iter() {
-        let mut node = shoal_raft_objects::Node::clone(node);
-        node.description.set_feature_level(FeatureLevel::V8);
-        let touched = node.meta.touched;
-        world.write(vec![Write::Update {
-            touched,
-            object: node.into(),
-        }]);
-    }
+    let mut world = World::at_level(FeatureLevel::V8);
     report(&mut world, "n1", folder(true, false));
     report(&mut world, "n2", folder(true, false));
     report(&mut world, "n1", folder(false, true));

@@ -5,7 +5,7 @@ use crate::volumes::{before_removal, pins, records, survey};
 use serde_json::{from_value, json};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::COMPOSE;
-use shoal_raft_objects::{Availability, Kind, ServiceSpec, Write};
+use shoal_raft_objects::{Availability, FeatureLevel, Kind, ServiceSpec, Write};
 
 fn remove_node(world: &mut World, id: &str) {
     let node = world.state.node(&id.into()).expect("a node").clone();
@@ -73,7 +73,7 @@ fn a_copy_that_is_no_replicas_data_is_forgotten_with_its_node() {
 
 #[test]
 fn a_loopback_port_holds_a_service_until_its_node_is_removed() {
-    let mut world = World::new();
+    let mut world = World::at_level(FeatureLevel::V8);
     world.deploy(with_loopback_port());
     world.set("n1", Availability::Drain);
     world.expect_waiting("web", "constraints not satisfied");
@@ -89,7 +89,7 @@ fn a_loopback_port_holds_a_service_until_its_node_is_removed() {
 
 #[test]
 fn a_loopback_port_waits_for_the_restore_of_its_stacks_data() {
-    let mut world = World::new();
+    let mut world = World::at_level(FeatureLevel::V8);
     world.deploy(in_stack(spec("db", STRICT, "data", 1)));
     world.deploy(with_loopback_port());
     assert_eq!([world.places("db"), world.places("web")], ["n1", "n1"]);
