@@ -66,11 +66,13 @@ def exclude_with_wildcard(d: Difference) -> bool:
     for instruction in d.case.instructions:
         patterns = re.findall(r"--exclude=(\S+)", instruction)
         if patterns and re.search(r"[*?]|\[[^\"]", re.sub(r"--\S+", "", instruction)):
-            # The dropped file under its own name or the destination's, or a directory that only it would have created.
+            # The dropped file under its own name, the destination's or its link's target, or a directory that only it would have created.
             name = posixpath.basename(d.path)
             is_dropped = any(fnmatch.fnmatchcase(name, posixpath.basename(pattern.rstrip("/"))) for pattern in patterns)
             is_absent = d.kind == "file" and d.ours is None
-            if is_dropped or (is_absent and (d.reference["type"] == "dir" or name == posixpath.basename(instruction))):
+            destination = posixpath.basename(instruction)
+            targets = [entry.data for entry in TREE if (entry.kind, entry.path) == ("symlink", destination)]
+            if is_dropped or (is_absent and (d.reference["type"] == "dir" or name == destination or d.path in targets)):
                 return True
     return False
 
