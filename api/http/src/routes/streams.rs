@@ -16,7 +16,7 @@ use base64::prelude::BASE64_STANDARD;
 use futures_util::{StreamExt, TryStreamExt};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use shoal_api_backend::{Attach, Error, LogStream, Logs, PutArchive, WaitCondition};
-use shoal_api_types::container::{PathStat, WaitExitError, WaitResponse};
+use shoal_api_types::container::{PathStat, WaitResponse};
 use shoal_api_types::os_error;
 
 pub(super) fn routes() -> Routes {
@@ -43,24 +43,25 @@ async fn wait(State(api): Api, Version(version): Version, Path(id): Path<String>
         other => return Err(Error::invalid(format!("invalid condition: \"{other}\"")).into()),
     };
     let ended = api.containers.wait(&id, condition).await?.take(1);
-    let answers = ended.map(|answer| {
-        answer.unwrap_or_else(|error| WaitResponse {
-            status_code: -1,
-            error: Some(WaitExitError {
-                message: error.message,
-            }),
-        })
-    });
     if !version.at_least(30) {
         // Those clients take the status for the answer: it comes when the wait is over.
-        let answer = answers.collect::<Vec<_>>().await;
+        let answer: Vec<WaitResponse> = ended.try_collect().await?;
         let mut body = serde_json::json!({"StatusCode": answer.first().map_or(-1, |a| a.status_code)});
         if let Some(error) = answer.first().and_then(|a| a.error.as_ref()) {
             body["Error"] = serde_json::json!({"Message": error.message});
         }
         return Ok(reply::json(&body));
     }
-    Ok(reply::json_stream("application/json", answers))
+    // A failed wait cuts the response: `docker wait` ignores an error in the answer, and succeeds.
+    let lines = ended.map(|answer| match answer {
+        Ok(answer) => reply::line(&answer).map_err(std::io::Error::other),
+        Err(error) => Err(std::io::Error::other(error.message)),
+    });
+    Ok(reply::typed(
+        StatusCode::OK,
+        "application/json",
+        Body::from_stream(lines),
+    ))
 }
 
 /// The parameters that every log has.
