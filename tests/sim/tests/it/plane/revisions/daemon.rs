@@ -89,7 +89,7 @@ pub fn respond(world: &mut World, method: &str, target: &str, body: &[u8]) -> Re
             text!(convert::task::tasks(state, &tasks))
         }
         ("GET", ["tasks", _, "logs"]) => Ok(String::new()),
-        ("GET", ["shoal", "whoami"]) => Err((404, "page not found".into())),
+        ("GET", ["shoal", "whoami" | "ingress"]) => Err((404, "page not found".into())),
         ("GET", ["containers", ..]) => Err((404, "no such container".into())),
         ("GET", ["shoal", "volume-records"]) => text!(records::list(state, None)),
         ("POST", ["shoal", "volume-records", "plan"]) => text!(plan_volumes(world, &decode(body).unwrap())),
