@@ -12,7 +12,9 @@ pub mod fixed;
 pub(crate) mod former;
 mod ipv6;
 pub mod networks;
+mod pool;
 mod ports;
+mod quarantine;
 pub mod renumber;
 mod services;
 pub mod settings;
@@ -22,10 +24,11 @@ mod tasks;
 mod tests;
 mod underlay;
 
-pub use addresses::{AddressUsage, Quarantine, address_usage, capacity};
 pub use deleted::{holder, is_occupied};
 pub use networks::{INGRESS, SubnetRequest};
+pub use pool::{AddressUsage, address_usage, capacity};
 pub use ports::{DYNAMIC, Error, endpoint, ports_of};
+pub use quarantine::Quarantine;
 pub use subnets::DEFAULT_POOL;
 pub use underlay::{HostNetworks, Overlap};
 

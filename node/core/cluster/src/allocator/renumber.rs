@@ -3,8 +3,8 @@
 //! The old subnet is *retired*: it stays on the same link with its virtual IPs, so old and new tasks reach each other while the
 //! services restart. The leader removes it with its last task.
 
-use super::addresses::address_usage;
 use super::networks::{self, Error, SubnetRequest};
+use super::pool::address_usage;
 use super::subnets::{self, Size};
 use super::underlay::HostNetworks;
 use crate::orchestrator::{is_dirty, stopping, update};
