@@ -26,6 +26,8 @@ pub struct Revision {
     pub failed: Vec<String>,
     pub differences: Differences,
     pub notes: Vec<String>,
+    /// Digests of the names of the variables and env files that gave each service a value.
+    pub inputs: Vec<String>,
     /// While it is applied, the services to go back to; afterwards those that it left. Only the newest revision and the good
     /// ones keep them.
     pub services: Vec<ServiceVersion>,

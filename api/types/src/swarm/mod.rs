@@ -57,8 +57,8 @@ pub use service::{
 pub use stack_lock::{LockAction, STACK_LOCK_LEASE, StackLockRequest};
 pub use stack_revision::{
     Difference, Differences, OutputLine, PlannedRequest, RevisionKind, RevisionOutcome,
-    STACK_CHANGE_BYTES_MAX, STACK_NOTES_MAX, StackChange, StackChangeResponse, StackHistory, StackOutput,
-    StackProgress, StackRevision, Tone,
+    STACK_CHANGE_BYTES_MAX, STACK_INPUTS_MAX, STACK_NOTES_MAX, StackChange, StackChangeResponse,
+    StackHistory, StackOutput, StackProgress, StackRevision, Tone,
 };
 pub use standby::{
     KeptVolume, PastPromotion, PromoteRequest, PromoteResponse, StandbyPoint, StandbyProblem,

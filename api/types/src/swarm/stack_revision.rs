@@ -9,6 +9,8 @@ use serde_json::Value;
 pub const STACK_CHANGE_BYTES_MAX: usize = 4 << 20;
 /// Of its `Notes`.
 pub const STACK_NOTES_MAX: usize = 4096;
+/// Of its `Inputs`.
+pub const STACK_INPUTS_MAX: usize = 16384;
 
 /// Body of `POST /shoal/stacks/{stack}/deploy` and `…/rollback`.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -23,6 +25,8 @@ pub struct StackChange {
     pub commit: String,
     /// Digests of the deploy's notes, so that the next one can omit them.
     pub notes: Vec<String>,
+    /// For a deploy: digests of the names of the variables and env files that give each service a value.
+    pub inputs: Vec<String>,
     /// Limits each wait; 0 for no limit.
     pub timeout_ms: u64,
     /// For a deploy: the translated project, as `shoal stack deploy` of this release sends it.
@@ -90,6 +94,8 @@ pub struct StackHistory {
     pub drift: Vec<String>,
     /// Those of the last deploy's [`StackChange`].
     pub notes: Vec<String>,
+    /// Those of the [`StackChange`] that the services come from.
+    pub inputs: Vec<String>,
 }
 
 /// It has no spec, no error text and no log.

@@ -54,7 +54,7 @@ pub fn project_args(command: Command) -> Command {
         )
         .value_parser(["always", "changed", "never"]),
         switch("allow-pending", "Allow tasks that no node can run yet"),
-        switch("allow-unset", "Let variables that are not set blank deployed values or replace host names"),
+        switch("allow-unset", "Deploy even if variables or env files have lost the values that are deployed"),
         switch("quiet", "Hide progress and informational messages").short('q'),
     ])
 }

@@ -19,7 +19,7 @@ use shoal_node_core_access::confine::host_access;
 use shoal_node_core_access::grants;
 use shoal_node_core_access::http::check_domains;
 use shoal_node_core_compose::{
-    Action, Cluster, Finding, Plan, Stack, Step, fit, history, plan, selection, translate, unset,
+    Action, Cluster, Finding, Findings, Plan, Stack, Step, fit, history, plan, selection, translate, unset,
 };
 use shoal_node_stacks::api::LOGIN_HEADER;
 use shoal_node_stacks::{Checkpoint, Deploy, Host};
@@ -45,9 +45,9 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
 async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> Result<u8> {
     let quiet = on(m, "quiet");
     let history = revisions::fetch(s, &project.name).await?;
-    let earlier = history.as_ref().map(|history| history.notes.clone());
-    let notes = Notes::new(m, earlier.unwrap_or_default());
-    let (mut stack, cluster, outbox) = load(s, m, project, &notes).await?;
+    let earlier = history.clone().unwrap_or_default();
+    let notes = Notes::new(m, earlier.notes);
+    let (mut stack, cluster, outbox) = load(s, m, project, &notes, &earlier.inputs).await?;
     let plan = check(s, m, &stack, &cluster).await?.0;
     // These notes name dangers to the data of the services that change.
     notes.print(&plan.findings, changes_services(&plan))?;
@@ -72,6 +72,10 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
         let change = StackChange {
             commit: files::commit(&project.directory),
             notes: notes.digests(),
+            inputs: match &project.inputs {
+                Some(inputs) => inputs.record(&project.document, stack, &cluster, &earlier.inputs),
+                None => earlier.inputs,
+            },
             deploy: Some(serde_json::to_value(&deploy)?),
             ..StackChange::default()
         };
@@ -123,11 +127,13 @@ fn has_routes(stack: &Stack) -> bool {
         .any(|service| has_http_routes(&service.spec.labels))
 }
 
+/// `record` has the inputs of the deployed services.
 pub async fn load(
     s: &Session,
     m: &ArgMatches,
     project: &Project,
     notes: &Notes,
+    record: &[String],
 ) -> Result<(Stack, Cluster, files::Outbox)> {
     let mut cluster = api::retry(async || api::cluster(&s.client).await).await?;
     if let Some(name) = text(m, "data-node") {
@@ -164,7 +170,9 @@ pub async fn load(
         .notes
         .extend(builds::secrets_in_contexts(project, &stack));
     if !on(m, "allow-unset") {
-        findings.refusals.extend(blanked(project, &stack, &cluster));
+        let lost = lost_values(project, &stack, &cluster, record);
+        findings.refusals.extend(lost.refusals);
+        findings.notes.extend(lost.notes);
     }
     notes.report(&findings)?;
     let (outbox, findings) = files::attach(s, m, project, &mut stack, &mut cluster).await?;
@@ -173,27 +181,27 @@ pub async fn load(
     Ok((stack, cluster, outbox))
 }
 
-/// The deployed values that unset variables would blank, and the host names that they would end.
-fn blanked(project: &Project, stack: &Stack, cluster: &Cluster) -> Vec<Finding> {
+/// The deployed values that the variables and env files here no longer supply.
+fn lost_values(project: &Project, stack: &Stack, cluster: &Cluster, record: &[String]) -> Findings {
     if cluster.services_of(&stack.name).next().is_none() {
-        return Vec::new();
+        return Findings::default();
     }
-    let marked = |names: &[String]| -> Vec<Stack> {
-        let documents = project.marked(names).into_iter();
-        documents
+    let (document, inputs) = (&project.document, project.inputs.as_ref());
+    let mut findings = inputs
+        .map(|it| it.check(document, stack, record))
+        .unwrap_or_default();
+    if findings.refusals.is_empty() {
+        let mut names = project.unset.clone();
+        names.retain(|name| !inputs.is_some_and(|it| it.is_minor(name)));
+        let marked = project.marked(&names).into_iter();
+        let marked: Vec<Stack> = marked
             .map(|document| translate(&document, &stack.name, &cluster.nodes, project).0)
-            .collect()
-    };
-    let names = &project.unset;
-    let mut refusals = unset::check(&project.document, stack, &marked(names), names, cluster);
-    if refusals.is_empty() {
-        refusals = unset::check_hosts(stack, cluster, || {
-            let names = project.without_value();
-            let stacks = marked(&names);
-            (names, stacks)
-        });
+            .collect();
+        findings
+            .refusals
+            .extend(unset::check(document, stack, &marked, &names, cluster));
     }
-    refusals
+    findings
 }
 
 /// Stores the node of each group. The cluster is read again, because a build may have taken long.

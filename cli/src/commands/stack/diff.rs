@@ -3,7 +3,7 @@
 use super::console::painted;
 use super::notes::Notes;
 use super::project::Project;
-use super::{deploy, files, images, volumes};
+use super::{deploy, files, images, revisions, volumes};
 use crate::leaf::Session;
 use crate::parse::on;
 use anyhow::Result;
@@ -15,7 +15,8 @@ use shoal_node_stacks::changes::{created, headline, removed, started};
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let project = Project::load(m)?;
     let notes = Notes::new(m, Vec::new());
-    let (mut stack, mut cluster, outbox) = deploy::load(s, m, &project, &notes).await?;
+    let history = revisions::fetch(s, &project.name).await?.unwrap_or_default();
+    let (mut stack, mut cluster, outbox) = deploy::load(s, m, &project, &notes, &history.inputs).await?;
     images::resolve(s, m, &project, &mut stack, true).await?;
     let missing = stack
         .networks

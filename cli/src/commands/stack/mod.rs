@@ -13,6 +13,7 @@ mod deploy;
 mod diff;
 mod files;
 mod images;
+mod inputs;
 mod local_images;
 mod lock;
 mod logs;

@@ -1,11 +1,13 @@
 //! The client's side of a project: Compose, which resolves it, and the files and variables that it refers to.
 
+use super::inputs;
 use crate::parse::{list, text};
 use crate::settings;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::ArgMatches;
 use shoal_cli_platform::file::attributes;
 use shoal_cli_platform::path::{canonical, from_linux, to_linux};
+use shoal_node_core_compose::inputs::Inputs;
 use shoal_node_core_compose::{
     DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, NOT_A_FILE, Sources, unset,
 };
@@ -35,11 +37,14 @@ pub struct Project {
     pub document: Document,
     pub directory: PathBuf,
     pub compose: Compose,
-    env_files: Vec<String>,
+    /// Has the variables of the project, but not its files.
+    environment: Compose,
     /// The document with its paths as they were written.
     relative: OnceCell<Option<Document>>,
     /// The variables that the files use and that are not set.
     pub unset: Vec<String>,
+    /// None if they are unknown, as in a document that is resolved already.
+    pub inputs: Option<Inputs>,
 }
 
 /// The options and the standard input that select a project.
@@ -80,11 +85,29 @@ impl Project {
             );
             compose.input = shoal_api_types::text::decode(bytes).context("could not read standard input")?;
         }
-        let ((mut document, unset), relative) = match Document::parse(&compose.input) {
+        let directory = directory(m, &files).context("could not find the project's directory")?;
+        let mut environment = Compose::default();
+        environment.options.extend(options("env-file", "env-file"));
+        environment.options.extend([
+            "--file=-".into(),
+            format!("--project-directory={}", directory.display()),
+        ]);
+        let ((mut document, unset), inputs, relative) = match Document::parse(&compose.input) {
             Ok(document) if files.len() == 1 && document.is_resolved() => {
-                ((document, Vec::new()), OnceCell::from(None))
+                ((document, Vec::new()), None, OnceCell::from(None))
             }
-            _ => (compose.load()?, OnceCell::new()),
+            _ => {
+                let own_files = || read_files(&files, &directory, &compose.input);
+                let env_files = list(m, "env-file");
+                let paths = files.iter().chain(&env_files).map(PathBuf::from);
+                let is_repeatable = !paths.chain([directory.join(".env")]).any(|path| is_pipe(&path));
+                let read = || inputs::read(&compose, &environment, &directory, own_files);
+                let (loaded, inputs) = std::thread::scope(|scope| {
+                    let reader = scope.spawn(move || is_repeatable.then(read).flatten());
+                    (compose.load(), reader.join().ok().flatten())
+                });
+                (loaded?, inputs, OnceCell::new())
+            }
         };
         // The rules for binds, here and on the nodes, know only Linux paths.
         let mut mapped = BTreeSet::new();
@@ -98,12 +121,13 @@ impl Project {
                 .or(document.text("name"))
                 .unwrap_or_default()
                 .into(),
-            directory: directory(m, &files).context("could not find the project's directory")?,
-            env_files: options("env-file", "env-file").collect(),
+            directory,
+            environment,
             document,
             compose,
             relative,
             unset,
+            inputs,
         };
         for (path, linux) in mapped.iter().filter(|(_, linux)| !project.is_in_project(linux)) {
             eprintln!(
@@ -130,15 +154,6 @@ impl Project {
             }
         }
         files
-    }
-
-    /// The variables that are empty or not set, also those that have a default.
-    pub fn without_value(&self) -> Vec<String> {
-        let output = self.compose.run(&[], &["config", "--variables"], Stdio::piped);
-        let table = output.map(|output| output.stdout).unwrap_or_default();
-        let all = unset::listed(&String::from_utf8_lossy(&table)).into_iter();
-        all.filter(|name| self.variable(name).unwrap_or_default().is_empty())
-            .collect()
     }
 
     /// The project with markers as the values of these variables. A marker is no valid number, so after a failure each
@@ -202,6 +217,34 @@ fn directory(m: &ArgMatches, files: &[String]) -> std::io::Result<PathBuf> {
     Ok(canonical(&directory).unwrap_or(directory))
 }
 
+/// It can be read only once, as with `-c <(...)`.
+fn is_pipe(path: &Path) -> bool {
+    path != Path::new("/dev/null") && path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())
+}
+
+/// The files that are named, or else those that Compose finds. `input` is the text of `-`.
+fn read_files(named: &[String], directory: &Path, input: &str) -> Option<Vec<String>> {
+    let find = |names: [&str; 4]| {
+        names
+            .into_iter()
+            .map(|name| directory.join(name))
+            .find(|path| path.exists())
+    };
+    let paths: Vec<PathBuf> = match settings::env("COMPOSE_FILE") {
+        _ if !named.is_empty() => named.iter().map(PathBuf::from).collect(),
+        Some(paths) => std::env::split_paths(&paths).collect(),
+        None => [Some(find(FILE_NAMES)?), find(OVERRIDE_NAMES)]
+            .into_iter()
+            .flatten()
+            .collect(),
+    };
+    let read = |path: &PathBuf| match path.to_str() {
+        Some("-") => Some(input.to_owned()),
+        _ => std::fs::read_to_string(path).ok(),
+    };
+    paths.iter().map(read).collect()
+}
+
 impl Sources for Project {
     fn file(&self, path: &str) -> Result<File, String> {
         if path == "/dev/null" {
@@ -228,22 +271,7 @@ impl Sources for Project {
 
     /// Compose does not print these values, but it can be made to look one up in the project's `.env`.
     fn variable(&self, name: &str) -> Result<String, String> {
-        let from_env_file = || {
-            let mut options = self.env_files.clone();
-            options.extend([
-                "--file=-".into(),
-                format!("--project-directory={}", self.directory.display()),
-            ]);
-            let input = serde_json::json!({"name": "a", "services": {"a": {"image": "a"}}, "x-value": format!("${{{name}?}}")});
-            let document = Compose {
-                options,
-                input: input.to_string(),
-                variables: Vec::new(),
-            }
-            .resolve(&["config"])
-            .ok()?;
-            document.text("x-value").map(str::to_owned)
-        };
+        let from_env_file = || self.environment.interpolate(&[format!("${{{name}?}}")])?.pop();
         std::env::var(name)
             .ok()
             .or_else(from_env_file)
@@ -275,6 +303,23 @@ impl Compose {
             document.add_route_secrets(&self.resolve(&["--all-resources", "config"])?);
         }
         Ok((document, unset::variables(&warnings).into_iter().collect()))
+    }
+
+    /// Replaces the variables in each text. The options must make Compose read its standard input.
+    pub fn interpolate(&self, texts: &[String]) -> Option<Vec<String>> {
+        let key = |index: usize| format!("x-{index}");
+        let mut input = serde_json::json!({"name": "a", "services": {"a": {"image": "a"}}});
+        for (index, text) in texts.iter().enumerate() {
+            input[key(index)] = text.as_str().into();
+        }
+        let compose = Compose {
+            input: input.to_string(),
+            ..self.clone()
+        };
+        let document = compose.resolve(&["config"]).ok()?;
+        (0..texts.len())
+            .map(|index| document.text(&key(index)).map(str::to_owned))
+            .collect()
     }
 
     fn resolve(&self, args: &[&str]) -> Result<Document> {

@@ -118,17 +118,9 @@ impl Document {
 
     /// The secrets that services name for their routes, and that the document does not define.
     pub fn missing_route_secrets(&self) -> Vec<String> {
-        let keys = self.section("services").flat_map(|(_, service)| {
-            let labels = [&service["labels"], &service["deploy"]["labels"]].map(Json::as_object);
-            let labels = labels.into_iter().flatten().flatten();
-            let http = &service["x-shoal"]["http"];
-            let routes = http["routes"].as_object().into_iter().flat_map(Map::values);
-            let settings = routes
-                .chain([http])
-                .flat_map(|route| [&route["tls"], &route["auth"]]);
-            let of_settings = settings.filter_map(|value| value.as_str()?.strip_prefix("secret:"));
-            of_settings.chain(labels.filter_map(|(label, value)| http_secret(label, value.as_str()?)))
-        });
+        let keys = self
+            .section("services")
+            .flat_map(|(_, service)| route_secrets(service));
         keys.filter(|key| self.root["secrets"].get(key).is_none())
             .map(Into::into)
             .collect()
@@ -146,6 +138,19 @@ impl Document {
     fn section(&self, key: &str) -> impl Iterator<Item = (&String, &Json)> {
         self.root[key].as_object().into_iter().flatten()
     }
+}
+
+/// The keys of the secrets that a service names for its routes.
+pub(crate) fn route_secrets(service: &Json) -> impl Iterator<Item = &str> {
+    let labels = [&service["labels"], &service["deploy"]["labels"]].map(Json::as_object);
+    let labels = labels.into_iter().flatten().flatten();
+    let http = &service["x-shoal"]["http"];
+    let routes = http["routes"].as_object().into_iter().flat_map(Map::values);
+    let settings = routes
+        .chain([http])
+        .flat_map(|route| [&route["tls"], &route["auth"]]);
+    let of_settings = settings.filter_map(|value| value.as_str()?.strip_prefix("secret:"));
+    of_settings.chain(labels.filter_map(|(label, value)| http_secret(label, value.as_str()?)))
 }
 
 /// Reads a value of a known shape.

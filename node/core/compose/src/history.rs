@@ -94,6 +94,7 @@ fn found(revisions: &[Revision], changed: Vec<String>, now: &[ServiceVersion]) -
         outcome: RevisionOutcome::Succeeded,
         changed,
         differences: made,
+        inputs: inputs(revisions, None),
         ..Revision::default()
     }
 }
@@ -162,6 +163,25 @@ pub fn serving(revisions: &[Revision], live: &[Live]) -> Option<u64> {
     };
     let good = revisions.iter().find(|it| Some(it.number) == number)?;
     number.filter(|_| good.services.iter().all(is_deployed) && drift(revisions, live).is_empty())
+}
+
+/// The record of [inputs](crate::inputs) that is in force, or that will be after a rollback to revision `restored`.
+pub fn inputs(revisions: &[Revision], restored: Option<u64>) -> Vec<String> {
+    let newest = revisions
+        .iter()
+        .rfind(|it| it.outcome != RevisionOutcome::Unchanged);
+    let in_force = match newest {
+        Some(it) if it.outcome == RevisionOutcome::Returned => revisions.iter().rfind(|it| is_good(it)),
+        _ => newest,
+    };
+    // What an earlier release has deployed has no record.
+    let restored = revisions
+        .iter()
+        .find(|it| Some(it.number) == restored && !it.inputs.is_empty());
+    restored
+        .or(in_force)
+        .map(|it| it.inputs.clone())
+        .unwrap_or_default()
 }
 
 pub fn next_number(revisions: &[Revision]) -> u64 {
@@ -300,7 +320,16 @@ pub fn finish(revisions: &mut Vec<Revision>, outcome: RevisionOutcome, live: &[L
     };
     let was_good = earlier.last().is_some_and(is_good);
     match outcome {
-        _ if was_good && newest.changed.is_empty() => end(newest, RevisionOutcome::Unchanged, Vec::new()),
+        _ if was_good && newest.changed.is_empty() => {
+            // The same services may now come from other inputs, and this revision is not kept.
+            if let Some(good) = earlier
+                .last_mut()
+                .filter(|_| outcome == RevisionOutcome::Succeeded)
+            {
+                good.inputs.clone_from(&newest.inputs);
+            }
+            end(newest, RevisionOutcome::Unchanged, Vec::new());
+        }
         RevisionOutcome::Succeeded => end(newest, outcome, proven(earlier, live)),
         _ => end(newest, outcome, snapshot(live)),
     }

@@ -17,6 +17,7 @@ pub mod fit;
 mod handover;
 pub mod history;
 pub mod images;
+pub mod inputs;
 pub mod jobs;
 mod loopback;
 mod names;

@@ -1,13 +1,11 @@
-//! Refuses a deploy in which a variable that is not set would blank a deployed value, such as a password, or replace a deployed host name.
+//! Refuses a deploy in which a variable that is not set would blank a deployed value, such as a password.
+//! It needs no record of [`inputs`](crate::inputs), so it also covers stacks that have none, and the variables in env files.
 //!
 //! Compose only names such variables. To find their places, the caller resolves the project again with a [`marker`] as each value.
 
 use crate::diff::fields;
 use crate::{Cluster, Content, ContentKind, Document, Finding, Stack};
 use serde_json::Value as Json;
-use shoal_api_types::labels::http_key;
-use shoal_api_types::swarm::ServiceSpec;
-use shoal_node_core_cluster::http;
 use std::collections::BTreeSet;
 
 const MARKER: &str = "shoalunset";
@@ -19,16 +17,6 @@ pub fn variables(warnings: &[String]) -> BTreeSet<String> {
         Some(before.rsplit(' ').next()?.trim_matches(['"', '\\']).to_owned())
     };
     warnings.iter().filter_map(name).collect()
-}
-
-/// The variables in the table that `config --variables` prints.
-pub fn listed(table: &str) -> BTreeSet<String> {
-    let name = |line: &str| {
-        let mut words = line.split_whitespace();
-        let name = words.next()?;
-        matches!(words.next()?, "true" | "false").then(|| name.to_owned())
-    };
-    table.lines().filter_map(name).collect()
 }
 
 /// It is valid in names too.
@@ -112,51 +100,6 @@ fn named_in<'a>(text: &str, variables: &'a [String]) -> Vec<&'a str> {
         .enumerate()
         .filter(|(index, _)| text.contains(&marker(*index)));
     found.map(|(_, name)| name.as_str()).collect()
-}
-
-/// Refuses to end a host name because a variable's default has replaced it. Any other default counts as a value.
-/// `mark` gives the variables without a value and the translations with their markers. It is slow, and called only if a name ends.
-pub fn check_hosts(
-    stack: &Stack,
-    cluster: &Cluster,
-    mark: impl FnOnce() -> (Vec<String>, Vec<Stack>),
-) -> Vec<Finding> {
-    let hosts = |spec: &ServiceSpec| -> BTreeSet<String> {
-        let routes = http::requested(spec).ok().flatten().unwrap_or_default();
-        routes.hosts().into_iter().cloned().collect()
-    };
-    let kept: BTreeSet<String> = stack.selected().flat_map(|own| hosts(&own.spec)).collect();
-    let losing = stack.selected().filter_map(|service| {
-        let old = &cluster.service(&service.spec.name)?.spec;
-        let lost = Vec::from_iter(hosts(old).difference(&kept).cloned());
-        (!lost.is_empty()).then_some((service, old, lost))
-    });
-    let losing = Vec::from_iter(losing);
-    if losing.is_empty() {
-        return Vec::new();
-    }
-    let (variables, marked) = mark();
-    let mut refusals = Vec::new();
-    for (service, old, lost) in losing {
-        let twins = marked.iter().flat_map(|marked| &marked.services);
-        let twins = twins.filter(|twin| twin.key == service.key);
-        for (label, pattern) in twins.flat_map(|twin| &twin.spec.labels) {
-            let (had, names) = (old.labels.get(label), named_in(pattern, &variables));
-            if http_key(label).1 == "host"
-                && !names.is_empty()
-                && had != service.spec.labels.get(label)
-                && had.is_some_and(|had| fits(pattern, had))
-            {
-                let message = format!(
-                    "{} would no longer be served, because {} has no value: export it or add it to .env, or pass --allow-unset",
-                    lost.join(", "),
-                    names.join(", ")
-                );
-                refusals.push(Finding::new(format!("services.{}", service.key), message));
-            }
-        }
-    }
-    refusals
 }
 
 /// CI systems pass a secret that was never stored as an empty variable.

@@ -37,6 +37,7 @@ impl Stacks for Control {
             .unwrap_or_default();
         revisions.retain(|revision| revision.outcome != RevisionOutcome::Unchanged);
         let serving = history::serving(&revisions, &live);
+        let inputs = history::inputs(&revisions, None);
         let drift = history::drift(&revisions, &live);
         for revision in &mut revisions {
             differences::name_networks(&mut revision.differences, |id| {
@@ -61,6 +62,7 @@ impl Stacks for Control {
             serving,
             drift,
             notes,
+            inputs,
         })
     }
 

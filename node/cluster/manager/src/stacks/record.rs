@@ -50,6 +50,10 @@ pub fn begin(
     let (mut revisions, live) = store::settled(state, stack, now);
     let target = target(stack, &revisions, &live, change)?;
     let number = history::next_number(&revisions);
+    let inputs = match change.deploy {
+        Some(_) => change.inputs.clone(),
+        None => history::inputs(&revisions, target.number),
+    };
     revisions.push(Revision {
         number,
         kind: match change.deploy {
@@ -59,6 +63,7 @@ pub fn begin(
         author: change.author.user.clone(),
         commit: change.commit.clone(),
         notes: change.notes.clone(),
+        inputs,
         restored: target.number,
         services: target.services,
         token: Concealed(change.token.clone()),

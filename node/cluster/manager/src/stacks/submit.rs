@@ -7,7 +7,8 @@ use crate::manager::Manager;
 use serde::Deserialize;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm::{
-    PlannedRequest, STACK_CHANGE_BYTES_MAX, STACK_NOTES_MAX, StackChange, StackChangeResponse,
+    PlannedRequest, STACK_CHANGE_BYTES_MAX, STACK_INPUTS_MAX, STACK_NOTES_MAX, StackChange,
+    StackChangeResponse,
 };
 use shoal_node_core_cluster::validate;
 use shoal_node_core_compose::history::{self, SERVICES_BYTES_MAX, Target};
@@ -19,8 +20,8 @@ use std::sync::Arc;
 
 /// In bytes, of a token, a commit and a user's name.
 const TEXT_MAX: usize = 200;
-/// In bytes, of a note's digest.
-const NOTE_MAX: usize = 16;
+/// In bytes, of the digest of a note or an input.
+const DIGEST_MAX: usize = 16;
 
 pub(crate) async fn submit(
     manager: &Arc<Manager>,
@@ -73,10 +74,15 @@ fn read(stack: &str, change: &StackChange, bytes: usize) -> Result<Option<Deploy
             "it needs a Token; that, its Commit and the stack's name may have {TEXT_MAX} printable bytes"
         ));
     }
-    if change.notes.len() > STACK_NOTES_MAX || !change.notes.iter().all(|note| is_plain(note, NOTE_MAX)) {
-        return Err(format!(
-            "it may have {STACK_NOTES_MAX} Notes of {NOTE_MAX} printable bytes"
-        ));
+    for (field, digests, max) in [
+        ("Notes", &change.notes, STACK_NOTES_MAX),
+        ("Inputs", &change.inputs, STACK_INPUTS_MAX),
+    ] {
+        if digests.len() > max || !digests.iter().all(|digest| is_plain(digest, DIGEST_MAX)) {
+            return Err(format!(
+                "it may have {max} {field} of {DIGEST_MAX} printable bytes"
+            ));
+        }
     }
     let Some(deploy) = &change.deploy else {
         return Ok(None);

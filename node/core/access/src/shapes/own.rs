@@ -51,7 +51,7 @@ pub(crate) static EXPLANATION: Shape = Fields(&[
 ]);
 
 pub(crate) static STACK_HISTORY: Shape = Fields(&[
-    ("Notes Drift", &Text),
+    ("Notes Inputs Drift", &Text),
     (
         "Revisions",
         &Fields(&[

@@ -2,6 +2,7 @@
 
 mod differences;
 mod history;
+mod inputs;
 mod networks;
 mod placement;
 mod plan;

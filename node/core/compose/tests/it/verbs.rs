@@ -180,28 +180,6 @@ fn only_the_loss_of_a_deployed_value_is_refused() {
 }
 
 #[test]
-fn a_default_replaces_no_deployed_host_name() {
-    let table = "NAME  REQUIRED  DEFAULT VALUE  ALTERNATE VALUE\nHOST  false  shop.localhost\n";
-    let variables = Vec::from_iter(unset::listed(table));
-    let file = |host: &str| format!("a: {{image: a, x-shoal: {{http: {{host: '{host}', port: 80}}}}}}");
-    let refusal = "services.a: shop.example.com would no longer be served, because HOST has no value: \
-                   export it or add it to .env, or pass --allow-unset";
-    // The file's value, with @ for the variable, and what that gives.
-    for (pattern, new, said) in [
-        ("@", "shop.localhost", refusal),
-        ("shop.@", "shop.localhost", refusal),
-        ("@", "shop.example.com", ""),
-        ("shop.example.org", "shop.example.org", ""),
-        ("@.example.org", "shop.example.org", ""),
-    ] {
-        let marked = vec![super::translated(&file(&pattern.replace('@', &unset::marker(0)))).0];
-        let cluster = deployed(&file("shop.example.com"));
-        let refusals = unset::check_hosts(&stack(&file(new)), &cluster, || (variables.clone(), marked));
-        assert_eq!(text(&refusals.into_iter().collect()), said, "{pattern} {new}");
-    }
-}
-
-#[test]
 fn an_empty_variable_blanks_no_deployed_secret() {
     let project = |variable: &str| {
         let file = json!({

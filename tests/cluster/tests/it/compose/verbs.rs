@@ -69,7 +69,10 @@ fn named_services_are_deployed_alone_and_keep_their_values() {
     p.expect(
         DEPLOY,
         1,
-        &["Env.URL would lose the value of APP_TOKEN,", "--allow-unset"],
+        &[
+            "services.db: was deployed with a value for APP_TOKEN,",
+            "--allow-unset",
+        ],
     );
     p.expect("deploy -d --allow-unset shop db", 0, &["shop_db: restarts"]);
     p.expect("diff shop db", 0, &["No changes"]);
@@ -90,31 +93,41 @@ fn named_services_are_deployed_alone_and_keep_their_values() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_missing_variable_takes_no_site_off_its_host_name() {
+fn a_checkout_without_its_variables_replaces_no_deployed_value() {
     let file = r#"
 services:
   web:
     image: IMAGE
     command: httpd -f -p 8080
     stop_signal: SIGKILL
+    env_file: [{path: prod.env, required: false}]
+    environment: {PASSWORD: "${SITE_PASSWORD:-admin}"}
+    deploy: {update_config: {monitor: 300ms}, labels: {commit: "${SITE_COMMIT:-none}"}}
     x-shoal: {http: {host: "${SITE:-site.localhost}", port: 8080, tls: "off"}}
 "#;
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "site", file);
     let set = |text: &str| fs::write(p.dir.join(".env"), text).unwrap();
-    set("SITE=one.lan");
-    p.expect("deploy -d", 0, &[]);
-    for text in ["", "SITE="] {
+    set("SITE=one.lan\nSITE_PASSWORD=long\nSITE_COMMIT=abc");
+    fs::write(p.dir.join("prod.env"), "KEY=live").unwrap();
+    p.expect(DEPLOY, 0, &[]);
+    set("SITE=two.lan\nSITE_PASSWORD=long");
+    p.expect("diff", 0, &["SITE_COMMIT, and now has none: the file's default"]);
+
+    fs::remove_file(p.dir.join("prod.env")).unwrap();
+    let lost = ["a value for SITE, SITE_PASSWORD,", "env_file prod.env"];
+    for (text, command) in [("", DEPLOY), ("SITE=", "diff")] {
         set(text);
-        p.expect(
-            "deploy -d",
-            1,
-            &["one.lan would no longer be served, because SITE"],
-        );
+        p.expect(command, 1, &lost);
     }
-    p.expect("diff --allow-unset", 0, &["site.localhost"]);
-    set("SITE=two.lan");
-    p.expect("deploy -d", 0, &[]);
+    p.expect(
+        &format!("{DEPLOY} --allow-unset"),
+        0,
+        &["1 of 1 services changed"],
+    );
+    p.expect("diff", 0, &["No changes"]);
+    p.expect("rollback site", 0, &[]);
+    p.expect(DEPLOY, 1, &lost);
 }
 
 #[test]
