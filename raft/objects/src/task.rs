@@ -90,7 +90,7 @@ pub struct TaskStatus {
     pub node_fault: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub fetched: Option<Box<Fetched>>,
-    /// The published container ports on which a stack's task has accepted TCP connections while it ran. Stored once all managers have
+    /// The container ports on which a stack's task has accepted TCP connections while it ran. Stored once all managers have
     /// `FeatureLevel::V8`.
     #[serde(skip_serializing_if = "is_default")]
     pub served_ports: Option<Vec<u16>>,
@@ -193,7 +193,7 @@ pub struct Task {
     /// Published ports of the service as allocated when the task was made (host mode ones bind on the node).
     #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<PortConfig>,
-    /// The container ports among them that its predecessor served. Without a health check, it is not running until it serves them too.
+    /// Container ports that its predecessor served. Without a health check, it is not running until it is a server too.
     #[serde(skip_serializing_if = "is_default")]
     pub awaited_ports: Vec<u16>,
     /// Its addresses on cluster networks, allocated before it gets a node.
