@@ -46,6 +46,9 @@ pub struct Standby {
     /// Those among them that keep the copy's files, because the owner lacks some of its writes.
     pub spared: BTreeSet<NodeId>,
     pub last_promotion: Option<PastPromotion>,
+    /// Oldest first, at most one for each node. They change only with `epoch`, which 0.4.0 knows.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub predecessors: Vec<Predecessor>,
     pub kept: Vec<KeptVolume>,
 }
 
@@ -186,6 +189,18 @@ pub struct Retirement {
     pub volumes: Vec<String>,
     /// Its tasks that had not ended. No successor waits for them.
     pub tasks: Vec<TaskId>,
+}
+
+/// An owner that was down with intact volumes when its standby was promoted.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Predecessor {
+    pub node: NodeId,
+    /// The epoch that replaced it.
+    pub epoch: u64,
+    /// By the wall clock, the promoted point and the promotion. Its last write lies between them.
+    pub point_at: Time,
+    pub promoted_at: Time,
 }
 
 impl Standby {

@@ -17,11 +17,12 @@ use shoal_api_types::backup::RestoreData;
 use shoal_cli_platform::file::Access;
 
 const HELP: &str = "\
-Makes another version of the data live: by default the newest snapshot, or the standby copy if the
-live data is lost and that is newer. The daemon fetches the version while the services run, stops
-them, switches and starts them. It keeps the data that it replaces, and prints the command that
-goes back. An interruption ends the restore only before the services have stopped. At a terminal,
-it shows the plan and asks first.
+Makes another version of the data live: by default the newest snapshot. If the live data is lost,
+a newer standby copy or the newer data of a node before a failover takes its place. The daemon
+fetches the version while the services run, stops them, switches and starts them. It keeps the data
+that it replaces, and prints the command that goes back. An interruption ends the restore only
+before it has stopped a service or begun a promotion. At a terminal, it shows the plan and asks
+first.
 
 --as and -o leave the live data and the services alone. A dump is not loaded for you: the command
 prints the steps, in which --version empty replaces the directory PATH with an empty one.

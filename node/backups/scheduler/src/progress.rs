@@ -5,10 +5,13 @@ use futures_util::{StreamExt, stream};
 use shoal_api_backend::{BoxStream, Error, Result};
 use shoal_api_types::backup::Source;
 use shoal_api_types::message::JsonMessage;
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 /// A client that falls further behind misses messages, but not the result.
 const QUEUED_MAX: usize = 4096;
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) type Messages = BoxStream<Result<JsonMessage>>;
 
@@ -44,6 +47,16 @@ impl Progress {
         if let Some(sender) = &self.0 {
             let _ = sender.try_send(JsonMessage::with_id(name, status));
         }
+    }
+
+    /// Reports `status` only if `work` is slow.
+    pub async fn explain_wait<T>(&self, name: &str, status: String, work: impl Future<Output = T>) -> T {
+        let mut work = Box::pin(work);
+        if let Ok(result) = timeout(SILENCE_MAX, &mut work).await {
+            return result;
+        }
+        self.report(name, status);
+        work.await
     }
 
     pub async fn wait_for(&self, turns: &Turns, source: &Source, work: Work) -> Turn {

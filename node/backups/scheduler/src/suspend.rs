@@ -21,7 +21,7 @@ impl Scheduler {
         if let Some(name) = services.iter().find(|name| state.service_named(name).is_none()) {
             return Err(Error::not_found(format!("service {name:.128} not found")));
         }
-        let running = self.restores.begin(Vec::new()).await;
+        let running = self.restores.begin_plan();
         let plan = RestorePlan {
             id: running.id,
             ..RestorePlan::default()

@@ -197,11 +197,13 @@ impl Scheduler {
 
     pub(super) async fn promote_all(
         &self,
+        order: &Order,
         promotions: Vec<(String, PromoteRequest)>,
         outcome: &mut Outcome,
         progress: &Progress,
     ) -> Result<()> {
         for (service, request) in promotions {
+            order.begin_change(progress)?;
             let response = self.swarm.manager_control()?.promote(&service, request).await?;
             let (status, deadline) = (response.standby, Instant::now() + START_TIMEOUT);
             progress.report(
@@ -267,6 +269,7 @@ impl Scheduler {
                     .iter()
                     .all(|member| !member.writes || is_expendable(&member.service))
             {
+                order.begin_change(progress)?;
                 self.swarm
                     .manager_control()?
                     .release_volume(volume, Some(copy.node.as_str()))

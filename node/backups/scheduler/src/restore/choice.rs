@@ -2,6 +2,7 @@
 
 use super::Order;
 use super::meaning::{Holder, has, items};
+use super::predecessor::{is_member, passed_over};
 use crate::Scheduler;
 use crate::progress::Progress;
 use crate::store::select;
@@ -12,6 +13,7 @@ use shoal_api_types::backup::{
 };
 use shoal_api_types::swarm::PromoteRequest;
 use shoal_node_core_backup::restoring;
+use shoal_raft_objects::Standby;
 use std::collections::BTreeSet;
 
 /// One version of one data set.
@@ -45,6 +47,23 @@ pub(super) struct Choices {
     /// The snapshots that are a dump alone, which the user has to load.
     pub dumps: Vec<Choice>,
     pub failed: Vec<(String, Result<()>)>,
+}
+
+impl Choices {
+    /// Drops the snapshots of the record's replica. With `is_covered`, a target that could not be read no longer matters.
+    pub fn supersede(&mut self, order: &Order, record: &Standby, is_covered: bool) {
+        let is_other = |name: &String| {
+            !order
+                .meaning
+                .subjects()
+                .any(|(own, subject)| own == name && is_member(record, subject))
+        };
+        self.chosen.retain(|choice| is_other(&choice.name));
+        self.unavailable.retain(|(name, _)| is_other(name));
+        if is_covered {
+            self.failed.retain(|(name, _)| is_other(name));
+        }
+    }
 }
 
 impl Scheduler {
@@ -106,10 +125,12 @@ impl Scheduler {
             }
         } else {
             self.of_snapshots(order, &mut choices, progress).await?;
-            if is_newest && may_promote && order.node.is_none() {
+            if is_newest && may_promote {
                 self.of_standbys(order, true, &mut choices, progress).await?;
+                Box::pin(self.of_predecessors(order, &mut choices, progress)).await?;
             }
-            if order.meaning.sources.is_empty() && choices.promotions.is_empty() {
+            if order.meaning.sources.is_empty() && choices.promotions.is_empty() && choices.chosen.is_empty()
+            {
                 return Err(match select(Vec::new(), std::slice::from_ref(&request.name)) {
                     Err(error) if !order.is_managed => error,
                     _ => Error::not_found(format!(
@@ -140,7 +161,7 @@ impl Scheduler {
             .cloned()
             .collect();
         for record in records {
-            let is_own = |subject: &Subject| record.members.contains(&(subject.owner.clone(), subject.slot));
+            let is_own = |subject: &Subject| is_member(&record, subject);
             let set = order.meaning.sets.iter().find(|set| is_own(&set.subject));
             let whole = record
                 .copy
@@ -207,15 +228,30 @@ impl Scheduler {
                     Timestamp::from_unix(saved.seconds, 0),
                 )));
             }
-            if is_lost && is_newer && has_all {
-                let is_other = |name: &String| {
-                    !order
-                        .meaning
-                        .subjects()
-                        .any(|(own, subject)| own == name && is_own(subject))
+            let is_elsewhere =
+                !is_requested && order.node.as_ref().is_some_and(|other| other.id != node.as_str());
+            let is_refused = !is_lost && !is_up(record.owner.as_str());
+            let host = self.node_name(node.as_str());
+            if !is_requested
+                && is_newer
+                && snapshot.is_some()
+                && !host.is_empty()
+                && (is_refused || (is_lost && is_elsewhere))
+            {
+                let obstacle = match is_refused {
+                    true if is_stranded => {
+                        format!("it cannot be promoted: see `shoal service standby {name}`")
+                    }
+                    true => "that node is down: bring it back, and repeat the command".to_owned(),
+                    false => "it can only be promoted there: omit --node, and move the service afterwards"
+                        .to_owned(),
                 };
-                choices.chosen.retain(|choice| is_other(&choice.name));
-                choices.unavailable.retain(|(name, _)| is_other(name));
+                let why = format!(
+                    "the standby copy of {name} on {host} is newer than its snapshot, but {obstacle}"
+                );
+                return Err(passed_over(name, &why, snapshot));
+            }
+            if is_lost && is_newer && has_all && !is_elsewhere {
                 // The records tell that a target which cannot be read has nothing better.
                 let is_covered = order
                     .meaning
@@ -226,9 +262,7 @@ impl Scheduler {
                         source.last.as_ref().is_none_or(|last| last.time <= time)
                             && !items(&source.subject).any(is_lacking)
                     });
-                if is_covered && point.epoch >= record.replaced {
-                    choices.failed.retain(|(name, _)| is_other(name));
-                }
+                choices.supersede(order, &record, is_covered && point.epoch >= record.replaced);
                 choices.promotions.push((subject.owner.clone(), request));
             } else if is_requested {
                 choices.chosen.push(Choice {

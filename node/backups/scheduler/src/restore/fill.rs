@@ -67,7 +67,8 @@ impl Scheduler {
         let (mut _turn, mut target, mut last_error) = (None, None, None);
         if let Some(backup) = &choice.backup {
             if !order.request.dry_run {
-                _turn = Some(progress.wait_for(&self.turns, &backup.source, Work::Read).await);
+                let turn = progress.wait_for(&self.turns, &backup.source, Work::Read);
+                _turn = Some(order.while_wanted(progress, turn).await?);
             }
             target = Some(self.target(&backup.source.target).await?);
         } else if !order.request.path.is_empty() && choice.origin != Origin::Empty {
@@ -133,6 +134,9 @@ impl Scheduler {
                 return Ok(None);
             }
             let is_final = matches!(job.operation, Operation::Restore { .. });
+            if is_final {
+                order.begin_change(progress)?;
+            }
             match self.jobs.run_on(&node.id, job).await {
                 Ok(report) => {
                     plan.steps.push(RestoreStep {

@@ -18,7 +18,7 @@ use shoal_raft_objects::FeatureLevel;
 use std::time::Duration;
 
 const REQUESTS_MAX: usize = 64;
-const LIST_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A data set, with or without backups.
 #[derive(Clone, Default)]

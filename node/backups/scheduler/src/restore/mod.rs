@@ -13,12 +13,14 @@ mod fill;
 mod meaning;
 mod moved;
 mod placement;
+mod predecessor;
 mod removed_stack;
 mod running;
 mod shared;
 mod snapshots;
 mod switch;
 mod unfinished;
+mod wanted;
 
 pub(crate) use running::Restores;
 
@@ -26,6 +28,7 @@ use crate::Scheduler;
 use crate::progress::{Messages, Progress};
 use choice::Choices;
 use meaning::Meaning;
+use running::Running;
 use shoal_api_backend::{ClusterNode, Engines, Error, Result};
 use shoal_api_types::backup::{KeptCopy, Replace, RestoreBackup, RestoreData, RestorePlan, SourceKind};
 use shoal_node_core_backup::restoring;
@@ -41,6 +44,8 @@ struct Order {
     meaning: Meaning,
     /// What its earlier plans have restored, each after the id of its node.
     restored_folders: Vec<(String, String)>,
+    /// None while it only reads.
+    running: Option<Running>,
 }
 
 #[derive(Default)]
@@ -135,6 +140,7 @@ impl Scheduler {
             node,
             meaning,
             restored_folders: Vec::new(),
+            running: None,
         })
     }
 
@@ -150,27 +156,28 @@ impl Scheduler {
                 Box::pin(this.preview_restore(&order, &progress)).await?;
                 return Ok("Nothing was changed".to_owned());
             }
-            let (name, keys) = (order.request.name.clone(), order.meaning.keys());
-            let was_running = order.request.cancel && this.restores.cancel(&keys);
-            let running = match this.restores.try_begin(None, &keys) {
-                Some(running) => running,
-                None => {
-                    progress.report(
-                        if order.is_all() { "all" } else { &name },
-                        "waiting for another restore to end",
-                    );
-                    let running = this.restores.begin(keys).await;
-                    disks::unless_full(this.discover().await)?;
-                    order.meaning = this.meaning_of(&order.request).await?;
-                    running
-                }
-            };
             if order.request.cancel {
-                return this.cancel_restore(&order, was_running).await;
+                return Box::pin(this.cancel_restore(&order, &progress)).await;
+            }
+            order.running = Some(this.restores.enqueue(order.meaning.keys()));
+            if let Some(running) = &order.running
+                && !running.try_take_turn()
+            {
+                progress.report(
+                    if order.is_all() {
+                        "all"
+                    } else {
+                        &order.request.name
+                    },
+                    "waiting for another restore to end",
+                );
+                order.while_wanted(&progress, running.take_turn()).await?;
+                disks::unless_full(this.discover().await)?;
+                order.meaning = this.meaning_of(&order.request).await?;
             }
             let outcome = Box::pin(this.carry_out(&mut order, &progress)).await?;
             // A user who sees that the version does not start can go back at once.
-            drop(running);
+            order.running = None;
             this.conclude_restore(&order, outcome, &progress).await
         })
     }
@@ -246,6 +253,7 @@ impl Scheduler {
 
     async fn carry_out(&self, order: &mut Order, progress: &Progress) -> Result<Outcome> {
         let (name, mut outcome) = (&order.request.name.clone(), Outcome::default());
+        order.check_wanted(progress)?;
         if self.continue_restore(order, &mut outcome, progress).await {
             return Ok(outcome);
         }
@@ -255,7 +263,9 @@ impl Scheduler {
             mut unavailable,
             dumps,
             mut failed,
-        } = self.choose(order, progress).await?;
+        } = order
+            .while_wanted(progress, self.choose(order, progress))
+            .await??;
         // A stack must not end up with data from different times.
         if order.is_managed && !failed.is_empty() {
             return progress.conclude("restore", failed).map(|()| outcome);
@@ -272,7 +282,8 @@ impl Scheduler {
             order.restored_folders.append(&mut outcome.folders);
         }
         if failed.is_empty() {
-            self.promote_all(promotions, &mut outcome, progress).await?;
+            self.promote_all(order, promotions, &mut outcome, progress)
+                .await?;
             unavailable.extend(self.still_lost(order, progress).await?);
         }
         if !(failed.is_empty() && unavailable.is_empty()) {

@@ -50,6 +50,7 @@ impl Scheduler {
             .map_err(api_error)
         {
             Ok((saved, warnings)) => {
+                order.begin_change(progress)?;
                 failures = warnings;
                 for service in services_of(&saved, stack) {
                     let name = &service.spec.name;

@@ -83,7 +83,7 @@ impl Scheduler {
         });
         let (mut all, mut errors) = (Vec::new(), Vec::new());
         for source in searched.iter().chain(&renamed) {
-            match self.series(source).await {
+            match self.series(source, progress).await {
                 Ok(series) => all.push(series),
                 Err(error) if renamed.contains(source) => progress.report(
                     &source.name,
@@ -305,10 +305,17 @@ impl Scheduler {
                 source.target
             ),
         );
-        self.series(other).await.ok()
+        self.series(other, progress).await.ok()
     }
 
-    async fn series(&self, source: &Source) -> Result<Series> {
+    async fn series(&self, source: &Source, progress: &Progress) -> Result<Series> {
+        let status = format!("waiting for the list of snapshots from target {}", source.target);
+        progress
+            .explain_wait(&source.name, status, self.read_series(source))
+            .await
+    }
+
+    async fn read_series(&self, source: &Source) -> Result<Series> {
         let _turn = self.turns.take(source, Work::List).await;
         let (source, target) = self.reload(source).await?;
         let (listed, reader) = self.list(&target, &source).await.map_err(api_error)?;

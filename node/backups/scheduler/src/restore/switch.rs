@@ -34,7 +34,7 @@ impl Scheduler {
         outcome: &mut Outcome,
         progress: &Progress,
     ) -> Result<()> {
-        let running = self.restores.begin(Vec::new()).await;
+        let running = self.restores.begin_plan();
         let mut plan = RestorePlan {
             id: running.id,
             name: order.request.name.clone(),
@@ -80,17 +80,13 @@ impl Scheduler {
             })? {
                 return Ok((Some(report), true));
             }
-            self.restores.check_wanted(plan)?;
-            // Otherwise it could replace the live data hours later, when nobody expects that.
-            if order.stops() && progress.has_lost_client() {
-                tracing::warn!(source = plan.name, "gave up a restore whose client has left");
-                return Err(Error::conflict("its client has left"));
-            }
+            order.check_wanted(progress)?;
         }
         let state = self.state()?.unwrap_or_default();
         let services = super::application::to_stop(&state, order, plan, progress);
         check_unmoved(&state, order, &services)?;
         self.check_room(&state, plan, !services.is_empty()).await?;
+        order.begin_change(progress)?;
         let is_fresh = !restore_hold::held(&state).any(|(service, _)| services.contains(&service.spec.name));
         if !services.is_empty() {
             self.swarm
@@ -221,7 +217,7 @@ impl Scheduler {
         loop {
             let state = self.state()?.unwrap_or_default();
             if let Some((_, hold)) = restore_hold::held(&state).find(|(_, hold)| hold.plan.id == id) {
-                self.restores.check_wanted(&hold.plan)?;
+                self.restores.check_plan(&hold.plan)?;
             }
             match restore_hold::still_running(&state, id) {
                 _ if !self.leads() => return Err(Error::unavailable("the leader has changed")),

@@ -1,7 +1,7 @@
 //! Continues or gives up the restores that were interrupted.
 
 use super::meaning::items;
-use super::running::key;
+use super::running::{Stage, key};
 use super::{Order, Outcome};
 use crate::Scheduler;
 use crate::progress::Progress;
@@ -13,9 +13,11 @@ use shoal_node_core_cluster::volumes::restore_hold;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const TIDY_INTERVAL: Duration = Duration::from_secs(10);
+/// A cancelled restore ends within this time, unless a node is downloading or switching for it.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Scheduler {
     /// Finishes interrupted restores, and expires kept versions. Runs on every node until it is dropped.
@@ -68,7 +70,7 @@ impl Scheduler {
 
     async fn take_over(self, plan: RestorePlan) {
         let keys: Vec<_> = plan.steps.iter().map(|step| key(&step.subject)).collect();
-        if let Some(_running) = self.restores.try_begin(Some(plan.id), &keys)
+        if let Some(_running) = self.restores.try_resume(plan.id, &keys)
             // This read waits until a new leader's state is current.
             && self.stored_sources().await.is_ok()
             && self.unfinished().contains(&plan)
@@ -108,14 +110,35 @@ impl Scheduler {
         result.is_ok()
     }
 
-    pub(super) async fn cancel_restore(&self, order: &Order, was_running: bool) -> Result<String> {
-        let (name, keys, mut is_found) = (&order.request.name, order.meaning.keys(), false);
-        let mut plans = self.unfinished();
+    fn unfinished_of(&self, order: &Order) -> Vec<RestorePlan> {
+        let (mut plans, keys) = (self.unfinished(), order.meaning.keys());
         plans.retain(|plan| {
             plan.steps
                 .iter()
-                .any(|step| plan.name == *name || keys.contains(&key(&step.subject)))
+                .any(|step| plan.name == order.request.name || keys.contains(&key(&step.subject)))
         });
+        plans
+    }
+
+    pub(super) async fn cancel_restore(&self, order: &Order, progress: &Progress) -> Result<String> {
+        let (name, keys) = (&order.request.name, order.meaning.keys());
+        let had_plans = !self.unfinished_of(order).is_empty();
+        let stage = self.restores.cancel(&keys);
+        let is_in_time = !had_plans && stage.is_some_and(|stage| stage != Stage::Changing);
+        let running = self.restores.enqueue(keys);
+        if timeout(CANCEL_TIMEOUT, running.take_turn()).await.is_err() {
+            if is_in_time {
+                return Ok(format!(
+                    "Cancelled the restore of {name}, which has changed nothing. Its download is discarded when it ends"
+                ));
+            }
+            progress.report(
+                name,
+                "the restore has begun to stop services or to change data: waiting for its current step to end",
+            );
+            running.take_turn().await;
+        }
+        let (plans, mut is_found) = (self.unfinished_of(order), false);
         let mut names: Vec<String> = order
             .meaning
             .subjects()
@@ -157,7 +180,10 @@ impl Scheduler {
                 "Gave up the restore of {name}. Its data may be incomplete or from different times: see `shoal data ls {name}`.\n\
                  What it has stopped stays stopped until `shoal stack start`, `shoal service start` or `shoal start`"
             )),
-            false if was_running => Ok(format!(
+            false if is_in_time => Ok(format!(
+                "Cancelled the restore of {name}, which has changed nothing"
+            )),
+            false if stage.is_some() => Ok(format!(
                 "The restore of {name} has ended, and what it had stopped starts again. If it was too late to cancel, \
                  `shoal data ls {name}` has a new kept version"
             )),

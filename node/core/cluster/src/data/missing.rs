@@ -170,7 +170,13 @@ fn newest_copy(state: &State, copy: &Volume) -> Option<(Timestamp, String)> {
         let last = source.last.as_ref().filter(|_| has_volume)?;
         Some((last.time, format!("shoal data restore {}", record.name)))
     });
-    backups.chain(standby).max_by_key(|(time, _)| time.unix_nanos())
+    let newest = backups.chain(standby).max_by_key(|(time, _)| time.unix_nanos());
+    let former = crate::standby::of_volume(state, &copy.name, &copy.node).and_then(|record| {
+        let all = crate::standby::former_data(state, record, newest.as_ref().map(|(time, _)| *time));
+        let data = all.into_iter().find(|data| data.is_known)?;
+        Some((data.promoted_at, format!("shoal data restore {}", record.name)))
+    });
+    former.or(newest)
 }
 
 /// For a task that only anonymous volumes tie to a lost node. They may have got files after the node's last report, so it waits.

@@ -1,6 +1,9 @@
 //! The changes that a promotion makes: the fence, the switch, and the way back.
 
-use super::{discard, is_lost, is_moved_by, members, moves_of, node_name, refusal, set_owner, tasks, update};
+use super::{
+    discard, is_lost, is_moved_by, members, moves_of, node_name, predecessors, refusal, set_owner, tasks,
+    update,
+};
 use crate::data::has_data;
 use crate::draft::Draft;
 use crate::moves;
@@ -63,6 +66,7 @@ pub(super) fn switch(state: &State, mut record: Standby, cause: FenceCause, now:
         automatic: cause == FenceCause::Automatic,
         point_at: timestamp(taken_at),
     });
+    predecessors::note(state, &mut record, taken_at, now.wall);
     let mut writes = hand_over(state, &mut record, node);
     record.phase = Phase::Activating { reversible };
     writes.extend(moves::store(state, all));
@@ -100,6 +104,7 @@ pub(super) fn undo(state: &State, record: &Standby, reversible: bool) -> Option<
     if !is_wanted || !record.volumes.iter().all(is_unchanged) {
         return None;
     }
+    record.predecessors.pop_if(|old| old.epoch == previous.epoch);
     (record.former, record.last_promotion) = (record.copy.take(), None);
     let mut writes = hand_over(state, &mut record, previous.node);
     writes.push(update(record));

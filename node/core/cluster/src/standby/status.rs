@@ -1,7 +1,9 @@
 //! The records as users see them.
 
 use super::promotion::timestamp;
-use super::{choice, has_failed, is_lost, labels, members, node_name, refusal, tasks, whole_copy};
+use super::{
+    choice, has_failed, is_lost, labels, members, node_name, predecessors, refusal, tasks, whole_copy,
+};
 use crate::data::{DataSet, sets_of};
 use shoal_api_types::durations;
 use shoal_api_types::event::STACK;
@@ -300,13 +302,26 @@ fn current_problem(
 /// The ways to continue for a task whose data is on a lost node.
 pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
     let name = &task.service.name;
-    let own = state
-        .standbys_of_service(name)
-        .filter(|record| tasks::is_member(record, task));
-    let mut ways: Vec<String> = own.filter_map(|record| progress(state, record)).take(1).collect();
+    let own = || {
+        state
+            .standbys_of_service(name)
+            .filter(|record| tasks::is_member(record, task))
+    };
+    let mut ways: Vec<String> = own()
+        .filter_map(|record| progress(state, record))
+        .take(1)
+        .collect();
+    let sources = state.backup_sources().iter().map(|record| &record.source);
+    let saved = sources
+        .filter(|source| source.subject.members.contains(name) && source.subject.slot == task.slot)
+        .filter_map(|source| Some(source.last.as_ref()?.time))
+        .max();
+    let former = own().find_map(|record| predecessors::effect(state, record, saved));
     // A promotion ends a move, but a restore waits for it.
     if let Some(way) = crate::moves::advice(state, task) {
         ways.push(way);
+    } else if let Some(effect) = former {
+        ways.push(format!("`shoal data restore {name}.{}` {effect}", task.slot));
     } else if state
         .service(&task.service_id)
         .is_some_and(|service| service.spec.labels.contains_key(BACKUP))
@@ -315,7 +330,7 @@ pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
             .iter()
             .any(|record| record.source.last.is_some() && record.source.subject.members.contains(name))
     {
-        let effect = match ways.is_empty() {
+        let effect = match ways.is_empty() || own().all(|record| whole_copy(record).is_none()) {
             true => "restores the last backup",
             false => "continues from the newer of the standby copy and the last backup",
         };

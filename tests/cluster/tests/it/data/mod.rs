@@ -12,6 +12,7 @@ mod history;
 mod hosts;
 mod inner_disks;
 mod listing;
+mod lost_replicas;
 mod membership;
 mod mishaps;
 mod neighbours;
