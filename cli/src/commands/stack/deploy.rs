@@ -19,7 +19,8 @@ use shoal_node_core_access::confine::host_access;
 use shoal_node_core_access::grants;
 use shoal_node_core_access::http::check_domains;
 use shoal_node_core_compose::{
-    Action, Cluster, Finding, Findings, Plan, Stack, Step, fit, history, plan, selection, translate, unset,
+    Action, Cluster, Finding, Findings, Plan, Stack, Step, fit, history, namesake, plan, selection,
+    translate, unset,
 };
 use shoal_node_stacks::api::LOGIN_HEADER;
 use shoal_node_stacks::{Checkpoint, Deploy, Host};
@@ -69,13 +70,14 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
     // A first revision keeps the managers from going back to 0.4.0, which an unchanged deploy should not do.
     let is_stored = history.is_some_and(|history| reserved.changes_services || !history.revisions.is_empty());
     let applied = if is_stored {
+        let inputs = match &project.inputs {
+            Some(inputs) => inputs.record(&project.document, stack, &cluster, &earlier.inputs),
+            None => earlier.inputs.clone(),
+        };
         let change = StackChange {
             commit: files::commit(&project.directory),
             notes: notes.digests(),
-            inputs: match &project.inputs {
-                Some(inputs) => inputs.record(&project.document, stack, &cluster, &earlier.inputs),
-                None => earlier.inputs,
-            },
+            inputs: namesake::with_origin(inputs, project.origin(), &earlier.inputs),
             deploy: Some(serde_json::to_value(&deploy)?),
             ..StackChange::default()
         };
@@ -173,6 +175,13 @@ pub async fn load(
         let lost = lost_values(project, &stack, &cluster, record);
         findings.refusals.extend(lost.refusals);
         findings.notes.extend(lost.notes);
+    }
+    // A lost variable can look like another project, and its refusal says more.
+    if findings.refusals.is_empty() {
+        let other = namesake::check(&stack, &cluster, on(m, "prune"), project.origin(), record);
+        findings
+            .refusals
+            .extend(other.filter(|_| project.has_only_folders_name(m)));
     }
     notes.report(&findings)?;
     let (outbox, findings) = files::attach(s, m, project, &mut stack, &mut cluster).await?;

@@ -41,6 +41,7 @@ pub struct Project {
     environment: Compose,
     /// The document with its paths as they were written.
     relative: OnceCell<Option<Document>>,
+    origin: OnceCell<Option<String>>,
     /// The variables that the files use and that are not set.
     pub unset: Vec<String>,
     /// None if they are unknown, as in a document that is resolved already.
@@ -126,6 +127,7 @@ impl Project {
             document,
             compose,
             relative,
+            origin: OnceCell::new(),
             unset,
             inputs,
         };
@@ -135,6 +137,29 @@ impl Project {
             );
         }
         Ok(project)
+    }
+
+    /// Identifies the project across checkouts, if git can.
+    pub fn origin(&self) -> Option<&str> {
+        self.origin
+            .get_or_init(|| super::files::origin(&self.directory))
+            .as_deref()
+    }
+
+    /// Whether it is certain that no argument, file or variable names the stack.
+    pub fn has_only_folders_name(&self, m: &ArgMatches) -> bool {
+        let folder = self.directory.file_name().unwrap_or_default();
+        let mut folder = folder.to_string_lossy().to_lowercase();
+        folder.retain(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
+        let named = list(m, "compose-file");
+        let has_no_name = |file: &String| Document::parse(file).is_ok_and(|it| it.text("name").is_none());
+        text(m, "name").is_none()
+            && folder.trim_start_matches(['-', '_']) == self.name
+            && !named.iter().any(|file| is_pipe(Path::new(file)))
+            && read_files(&named, &self.directory, &self.compose.input)
+                .is_some_and(|files| files.iter().all(has_no_name))
+            // Compose may define it too, but as the name of the look-up's own project.
+            && self.variable("COMPOSE_PROJECT_NAME").as_ref() != Ok(&self.name)
     }
 
     /// The override file that Compose has read although nobody named it.

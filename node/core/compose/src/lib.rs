@@ -21,6 +21,7 @@ pub mod inputs;
 pub mod jobs;
 mod loopback;
 mod names;
+pub mod namesake;
 pub mod one_off;
 mod order;
 mod placement;

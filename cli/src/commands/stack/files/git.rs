@@ -1,4 +1,4 @@
-//! A project's commit, and the paths of a folder that git ignores. Only git knows all rules, and which files are tracked in spite of them.
+//! A project's commit and origin, and the paths of a folder that git ignores. Only git knows all rules, and which files are tracked in spite of them.
 
 use crate::commands::upload::walk;
 use anyhow::{Context, Result, ensure};
@@ -69,6 +69,20 @@ pub fn commit(project: &Path) -> String {
     described.map_or_else(String::new, |output| {
         String::from_utf8_lossy(&output.stdout).trim().into()
     })
+}
+
+/// The first commit and the project's path in the repository, which all clones and forks have in common.
+/// None in a shallow clone, and for a folder that is not committed.
+pub fn origin(project: &Path) -> Option<String> {
+    let ask = |args: &[&str]| {
+        let output = git(project).args(args).output().ok()?;
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        output.status.success().then_some(text)
+    };
+    let place = ask(&["rev-parse", "--is-shallow-repository", "--show-prefix", "HEAD:./"])?;
+    let path = place.strip_prefix("false\n")?.lines().next()?;
+    let first = ask(&["rev-list", "--first-parent", "--max-parents=0", "HEAD", "--"])?;
+    Some(format!("{}/{path}", first.trim()))
 }
 
 fn git(directory: &Path) -> Command {

@@ -6,7 +6,7 @@ mod pack;
 mod paths;
 mod send;
 
-pub use git::commit;
+pub use git::{commit, origin};
 pub use paths::relative;
 pub use send::{Outbox, note_size, print_warnings, send};
 

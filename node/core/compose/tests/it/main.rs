@@ -3,6 +3,7 @@
 mod differences;
 mod history;
 mod inputs;
+mod namesake;
 mod networks;
 mod placement;
 mod plan;

@@ -132,6 +132,31 @@ services:
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_namesake_replaces_a_stack_only_if_it_names_it() {
+    let file = r#"
+services:
+  web:
+    image: IMAGE
+    command: httpd -f -p 8080
+    stop_signal: SIGKILL
+    environment: {POSTGRES_DB: blog}
+    deploy: {update_config: {monitor: 300ms}}
+    x-shoal: {http: {host: blog.lan, port: 8080, tls: "off"}}
+"#;
+    let c = Cluster::form(1, 0);
+    Project::new(&c.hosts[0], "blog/app", file).expect(DEPLOY, 0, &[]);
+    let wiki = Project::new(&c.hosts[0], "wiki/app", &file.replace("blog", "wiki"));
+    wiki.expect(DEPLOY, 1, &["another project's", "serves blog.lan"]);
+    wiki.expect("diff app", 0, &["app_web: restarts"]);
+    fs::write(wiki.dir.join(".env"), "COMPOSE_PROJECT_NAME=app").unwrap();
+    wiki.expect("diff", 0, &["app_web: restarts"]);
+    fs::remove_file(wiki.dir.join(".env")).unwrap();
+    wiki.edit("compose.yaml", "services:", "name: app\nservices:");
+    wiki.expect(DEPLOY, 0, &["1 of 1 services changed"]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_named_service_keeps_the_shared_secret_to_which_it_was_rolled_back() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "shop", SHOP);

@@ -1,0 +1,56 @@
+//! Two projects whose folders have the same name.
+
+use super::{cluster, deploy, stack};
+use shoal_node_core_compose::namesake::{check, with_origin};
+
+fn project(key: &str, image: &str, host: &str, password: &str) -> String {
+    format!(
+        "{key}: {{image: '{image}', x-shoal: {{http: {{host: {host}, port: 80}}}}}}, \
+         db: {{image: 'postgres:17', environment: {{POSTGRES_PASSWORD: {password}}}}}"
+    )
+}
+
+/// After a deploy of `old` from the origin `blog`.
+fn refusal(old: &str, new: &str, origin: Option<&str>, prunes: bool) -> Option<String> {
+    let mut cluster = cluster();
+    deploy(&mut cluster, old, usize::MAX);
+    let record = with_origin(Vec::new(), Some("blog"), &[]);
+    check(&stack(new), &cluster, prunes, origin, &record).map(|it| it.to_string())
+}
+
+#[test]
+fn two_signs_of_another_project_are_refused_and_one_is_not() {
+    let blog = project("web", "acme/blog:1", "a.lan", "one");
+    for (key, image, host, password, origin, is_refused) in [
+        ("web", "acme/blog:1", "b.lan", "two", None, true),
+        ("web", "acme/wiki:1", "b.lan", "one", None, true),
+        ("web", "acme/blog:1", "b.lan", "one", Some("wiki"), true),
+        ("wiki", "acme/wiki:1", "b.lan", "two", None, true),
+        ("web", "acme/blog:2", "b.lan", "one", None, false),
+        ("web", "mirror.test:5000/fork/blog", "b.lan", "one", None, false),
+        ("web", "p-web", "b.lan", "one", None, false),
+        ("web", "acme/wiki:1", "a.lan", "two", Some("wiki"), false),
+        ("web", "acme/wiki:1", "b.lan", "two", Some("blog"), false),
+        ("admin", "acme/admin:1", "b.lan", "one", None, false),
+    ] {
+        let new = project(key, image, host, password);
+        let found = refusal(&blog, &new, origin, false);
+        assert_eq!(found.is_some(), is_refused, "{new}: {found:?}");
+    }
+    let wiki = project("wiki", "acme/wiki:1", "b.lan", "one");
+    let pruned = refusal(&blog, &wiki, None, true).unwrap();
+    for part in ["serves a.lan", "blog instead of wiki", "`name:`", "deploy p`"] {
+        assert!(pruned.contains(part), "{pruned}");
+    }
+    let trial = project("web", "acme/blog:1", "blog.localhost", "dev");
+    assert_eq!(refusal(&trial, &blog, None, false), None);
+}
+
+#[test]
+fn a_checkout_without_an_origin_keeps_the_recorded_one() {
+    let first = with_origin(vec!["0a".into()], Some("blog"), &[]);
+    assert_eq!(first.len(), 2);
+    assert_eq!(with_origin(vec!["0a".into()], None, &first), first);
+    let second = with_origin(first.clone(), Some("wiki"), &first);
+    assert!(second.len() == 2 && second != first);
+}
