@@ -5,7 +5,8 @@ use crate::{TaskRunner, handshake, health, networks};
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels;
 use shoal_node_core_host::task::routed_port::{
-    ClosedPort, has_given_up_routes, is_published, is_watched, published_on_loopback, watched_ports,
+    ClosedPort, INTERNAL_HOLD, has_given_up_routes, internal_addresses, is_published, is_watched, misbound,
+    watched_ports,
 };
 use shoal_node_core_host::task::{start, unpublished_ports};
 use shoal_raft_objects::{Attachment, PortConfig, Task};
@@ -38,14 +39,14 @@ const PROBE_LATEST: Duration = Duration::from_secs(30);
 /// The daemon's DNS resolver, which listens in every container.
 const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
-/// Returns once the process listens on every TCP port that the task publishes through the ingress network, once it is gone, or
-/// after five seconds. `pid` is the container's first process.
+/// Returns once the process listens on every TCP port that the task publishes through the ingress network (a stack's task: in
+/// any mode), once it is gone, or after five seconds. `pid` is the container's first process.
 pub async fn await_listening(task: &Task, pid: i64) {
     let _ = tokio::time::timeout(PATIENCE, await_published(task, pid)).await;
 }
 
 async fn await_published(task: &Task, pid: i64) {
-    let published = tcp_ports(task).filter(|p| p.publish_mode != "host");
+    let published = tcp_ports(task).filter(|p| p.publish_mode != "host" || is_watched(task));
     let began = Instant::now();
     for wanted in published.map(|p| p.target_port).collect::<Vec<_>>() {
         while read_listeners(pid)
@@ -59,7 +60,7 @@ async fn await_published(task: &Task, pid: i64) {
 
 /// Returns once the task accepts connections on its HTTP ports, with TLS where a route asks for it, and on the ports that its
 /// predecessor served (for [unpublished ones](unpublished_ports::missing), another may do), or once its process is gone.
-/// A task without a route is also held back while it [listens on loopback alone](published_on_loopback).
+/// A task without a route is also held back while it [listens where no visitor reaches it](misbound).
 /// False if it has ended with such a port still closed.
 pub async fn await_reachable(
     runner: &TaskRunner,
@@ -73,6 +74,7 @@ pub async fn await_reachable(
         return true;
     }
     let address = ingress_address(runner, task).await;
+    let internal = internal_addresses(task, container, address);
     let secure = resolved(labels::http_tls_ports(&task.service.labels), task, container);
     let is_checked = health::is_checked(container);
     let is_moving = |port: &u16| {
@@ -100,12 +102,17 @@ pub async fn await_reachable(
     let (mut known, mut changed_at) = (BTreeSet::new(), began);
     let (mut reported, mut reported_at) = (String::new(), began);
     while let Some(listeners) = read_listeners(container.state.pid).await {
-        let on_loopback = || published_on_loopback(task, &listeners).filter(|_| routed.is_empty());
         missing = find_missing(&listeners);
-        let Some(port) = awaited.last().copied().or(missing).or_else(on_loopback) else {
+        let required = awaited.last().copied().or(missing);
+        let hidden =
+            misbound(task, &listeners, &internal).filter(|_| required.is_none() && routed.is_empty());
+        let Some(port) = required.or(hidden.map(|own| own.port)) else {
             break;
         };
-        let is_open = is_reachable(&listeners, address, port).await;
+        let is_internal = hidden.is_some_and(|own| own.is_internal);
+        // Only a connection to the ingress address can prove the list wrong.
+        let is_open =
+            (hidden.is_none() || address.is_some()) && is_reachable(&listeners, address, port).await;
         let lacks_tls = match address {
             Some(address) if is_open && secure.contains(&port) => {
                 handshake::lacks_tls((address, port).into()).await
@@ -121,6 +128,9 @@ pub async fn await_reachable(
         if listeners != known {
             (known, changed_at) = (listeners, Instant::now());
         }
+        if is_internal && changed_at.elapsed() >= INTERNAL_HOLD {
+            break;
+        }
         if routed.contains(&port)
             && has_given_up_routes(task, &known)
             && changed_at.elapsed() >= PATIENCE
@@ -131,6 +141,7 @@ pub async fn await_reachable(
         let closed = ClosedPort {
             port,
             is_inherited: !routed.contains(&port) && (!awaited.is_empty() || missing.is_some()),
+            is_internal,
             is_healthy: is_checked,
             lacks_tls,
             may_initialize: !routed.contains(&port) && container.mounts.iter().any(|mount| mount.rw),

@@ -4,12 +4,13 @@
 //! was only slow becomes ready when it listens.
 
 use super::{start, unpublished_ports};
+use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels::{
     HTTP_PORT, HTTP_ROUTES, PROGRESS_DEADLINE, STACK_REVISION, ServiceOptions, has_http_routes, http_ports,
 };
 use shoal_raft_objects::{PortConfig, Task};
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 /// The beginnings of the task's error before and after its time limit. Managers and clients of other releases read them.
@@ -26,6 +27,9 @@ pub const STILL_SERVES: &str = "it serves until its successor is ready. If this 
 const STARTED_TIMEOUT: Duration = Duration::from_secs(20);
 /// A port for metrics or debugging may open long before the application's.
 const OTHER_PORT_TIMEOUT: Duration = Duration::from_secs(120);
+/// A task that [serves only other services](Misbound::is_internal) becomes ready after its verdict has had time to fail an update.
+/// Its published port may be a leftover, and a restart or a rollback must bring such a service back.
+pub const INTERNAL_HOLD: Duration = Duration::from_secs(STARTED_TIMEOUT.as_secs() + 10);
 const NAMED_MAX: usize = 4;
 
 /// Whether its node reports the ports that the task serves. Services of other clients behave as in Docker.
@@ -44,18 +48,54 @@ pub fn is_published(task: &Task, port: u16) -> bool {
     watched_ports(task).any(|own| own.target_port == port)
 }
 
-/// A published port on which the task listens, if it listens only on loopback. Such a task serves no client. Other closed ports
-/// are allowed, as in Docker.
-pub fn published_on_loopback(task: &Task, listeners: &BTreeSet<SocketAddr>) -> Option<u16> {
+/// The container's addresses to which none of its published ports leads. Its host name resolves to one of them.
+/// `ingress` is its address on the ingress network. A port in host mode may lead to any network of the node itself.
+pub fn internal_addresses(
+    task: &Task,
+    container: &ContainerInspect,
+    ingress: Option<Ipv4Addr>,
+) -> BTreeSet<IpAddr> {
+    let has_host_port = task.ports.iter().any(|port| port.publish_mode == "host");
+    let mut internal = BTreeSet::new();
+    for endpoint in container.network_settings.networks.values() {
+        let address = endpoint.ip_address.parse::<Ipv4Addr>().ok();
+        let is_overlay = task.networks.iter().any(|on| Some(on.address) == address);
+        if address != ingress && (is_overlay || !has_host_port) {
+            internal.extend(address.map(IpAddr::V4));
+            internal.extend(endpoint.global_ipv6_address.parse::<IpAddr>().ok());
+        }
+    }
+    internal
+}
+
+/// A published port on which the task listens, but at an address that the port's visitors do not reach.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Misbound {
+    pub port: u16,
+    /// Other services reach it there. Otherwise it is on loopback.
+    pub is_internal: bool,
+}
+
+/// Such a port, if the task has no listener that a visitor could reach. Other closed ports are allowed, as in Docker.
+pub fn misbound(
+    task: &Task,
+    listeners: &BTreeSet<SocketAddr>,
+    internal: &BTreeSet<IpAddr>,
+) -> Option<Misbound> {
     let is_tcp = task
         .ports
         .iter()
         .all(|port| matches!(port.protocol.as_str(), "" | "tcp"));
-    if !is_tcp || listeners.iter().any(|own| !own.ip().is_loopback()) {
+    let is_hidden = |own: &SocketAddr| own.ip().is_loopback() || internal.contains(&own.ip());
+    if !is_tcp || !listeners.iter().all(is_hidden) {
         return None;
     }
+    // Beside a server for other services, a listener on loopback is meant to be private.
+    let is_internal = listeners.iter().any(|own| !own.ip().is_loopback());
+    let counts = |own: &&SocketAddr| !is_internal || !own.ip().is_loopback();
     let mut published = task.ports.iter().map(|port| port.target_port);
-    published.find(|port| listeners.iter().any(|own| own.port() == *port))
+    let port = published.find(|port| listeners.iter().filter(counts).any(|own| own.port() == *port))?;
+    Some(Misbound { port, is_internal })
 }
 
 /// Whether the task serves other ports in place of routes that it has only until a deploy has moved them to another service.
@@ -75,6 +115,8 @@ pub struct ClosedPort<'a> {
     pub port: u16,
     /// It is awaited only because the task's predecessor served it.
     pub is_inherited: bool,
+    /// It is awaited only because it is [bound to an internal address](Misbound::is_internal).
+    pub is_internal: bool,
     /// It has passed a health check.
     pub is_healthy: bool,
     /// The port is open, but its route's protocol is HTTPS and the handshake fails.
@@ -91,17 +133,32 @@ impl ClosedPort<'_> {
         let (port, limit) = (self.port, self.time_limit(task));
         let named = self.listeners.iter().take(NAMED_MAX).map(ToString::to_string);
         let named = named.collect::<Vec<_>>().join(", ");
-        let found = match self.listeners.len() {
+        let mut found = match self.listeners.len() {
             0 => "nothing listens in the container".to_owned(),
             1..=NAMED_MAX => format!("the container listens on {named}"),
             count => format!("the container listens on {named} and {} more", count - NAMED_MAX),
         };
+        let is_specific = |ip: IpAddr| !ip.is_loopback() && !ip.is_unspecified();
+        if self
+            .listeners
+            .iter()
+            .any(|own| own.port() == port && is_specific(own.ip()))
+        {
+            found
+                .push_str(" (a server that binds to its host name, such as Next.js, needs HOSTNAME=0.0.0.0)");
+        }
         let is_waiting = limit.is_zero() || self.unchanged < limit;
         // A deadline or a timeout may end the update before the verdict, so both texts have the remedy.
         if self.lacks_tls {
             return format!(
                 "{} {port}: it accepts connections, but no TLS handshake; remove \"protocol: https\" from its route, \
                  or make it serve TLS 1.2 or 1.3 to clients that send no server name",
+                if is_waiting { WAITING } else { UNREACHABLE }
+            );
+        }
+        if self.is_internal {
+            return format!(
+                "{} {port}: {found}; only other services reach it there, so make it listen on 0.0.0.0:{port}, or do not publish it",
                 if is_waiting { WAITING } else { UNREACHABLE }
             );
         }
@@ -155,6 +212,9 @@ impl ClosedPort<'_> {
 
     /// Zero for none.
     fn time_limit(&self, task: &Task) -> Duration {
+        if self.is_internal {
+            return STARTED_TIMEOUT;
+        }
         let labels = &task.service.labels;
         let is_bound = self.listeners.iter().any(|own| own.port() == self.port);
         // Any other server would do for an unpublished port, so what listens is no sign of a finished start.
@@ -180,14 +240,81 @@ mod tests {
             target_port: 80,
             ..Default::default()
         });
-        for (listeners, expected) in [
-            ("127.0.0.1:80", Some(80)),
+        let internal = ["10.0.1.3", "fd00::3"].map(|ip| ip.parse().unwrap()).into();
+        for (listeners, is_internal) in [
+            ("127.0.0.1:80", Some(false)),
             ("", None),
             ("127.0.0.1:81", None),
             ("[::1]:80 0.0.0.0:81", None),
+            ("10.0.1.3:80", Some(true)),
+            ("[fd00::3]:80 127.0.0.1:80", Some(true)),
+            ("10.0.1.3:81 127.0.0.1:80", None),
+            ("10.0.1.3:80 10.0.0.3:80", None),
+            ("10.0.1.3:80 0.0.0.0:81", None),
+            ("[::]:80", None),
         ] {
             let parsed = listeners.split(' ').filter_map(|own| own.parse().ok()).collect();
-            assert_eq!(published_on_loopback(&task, &parsed), expected, "{listeners}");
+            let expected = is_internal.map(|is_internal| Misbound {
+                port: 80,
+                is_internal,
+            });
+            assert_eq!(misbound(&task, &parsed, &internal), expected, "{listeners}");
+        }
+    }
+
+    #[test]
+    fn a_port_in_host_mode_may_lead_to_a_network_of_the_node() {
+        let (ingress, stack, bridge) = ([10, 0, 0, 3], [10, 0, 1, 3], [172, 20, 0, 3]);
+        let mut container = ContainerInspect::default();
+        container.network_settings.networks = [ingress, stack, bridge]
+            .into_iter()
+            .map(|ip| {
+                let endpoint = shoal_api_types::network::EndpointSettings {
+                    ip_address: Ipv4Addr::from(ip).to_string(),
+                    ..Default::default()
+                };
+                (endpoint.ip_address.clone(), endpoint)
+            })
+            .collect();
+        for (mode, expected) in [("ingress", vec![stack, bridge]), ("host", vec![stack])] {
+            let mut task = Task::default();
+            task.ports.push(PortConfig {
+                publish_mode: mode.into(),
+                ..Default::default()
+            });
+            task.networks.push(shoal_raft_objects::Attachment {
+                network: "stack".into(),
+                address: stack.into(),
+                prefix_len: 24,
+                address6: None,
+                mac: [0; 6],
+                aliases: Vec::new(),
+            });
+            let expected: BTreeSet<_> = expected.into_iter().map(IpAddr::from).collect();
+            assert_eq!(
+                internal_addresses(&task, &container, Some(ingress.into())),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn an_internal_listener_gets_its_verdict_before_it_is_ready() {
+        let mut task = Task::default();
+        task.service.labels.insert(PROGRESS_DEADLINE.into(), "1h".into());
+        let closed = ClosedPort {
+            port: 80,
+            is_inherited: false,
+            is_internal: true,
+            is_healthy: false,
+            lacks_tls: false,
+            may_initialize: true,
+            listeners: &["10.0.1.3:80".parse().unwrap()].into(),
+            unchanged: INTERNAL_HOLD - Duration::from_secs(10),
+        };
+        let text = closed.describe(&task);
+        for part in [UNREACHABLE, "10.0.1.3:80", "0.0.0.0:80", "HOSTNAME=0.0.0.0"] {
+            assert!(text.contains(part), "{text}");
         }
     }
 
@@ -209,6 +336,7 @@ mod tests {
                 let text = ClosedPort {
                     port: 80,
                     is_inherited: false,
+                    is_internal: false,
                     is_healthy,
                     lacks_tls: false,
                     may_initialize: false,

@@ -72,6 +72,17 @@ fn a_healthy_version_with_an_unreachable_port_is_rolled_back() {
             has(&fails(host, &update), "or do not publish it");
             await_page(host, "http://127.0.0.1:8080/");
         });
+        scope.spawn(|| {
+            ok(host, "network create -d overlay --subnet 10.77.0.0/24 back");
+            let create = format!(
+                "service create --no-resolve-image --stop-signal KILL --network back -p 8081:80 --name bound {IMAGE} sh -c"
+            );
+            let mut args = words(&create);
+            args.push("exec httpd -f -h /www -p $(grep ^10.77.0 /etc/hosts | cut -f1):80");
+            has(&fails(host, &args), "HOSTNAME=0.0.0.0");
+            // Other services may need it, so it is not held back for good.
+            await_text("1/1", true, || ok(host, "service ls -f name=bound"));
+        });
         has(&fails(host, &words(&service("late", "3000"))), ":3000;");
         await_problem(host, "late=port-unreachable", true);
         // The verdict does not stop a task that is only slow.
