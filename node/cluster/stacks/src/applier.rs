@@ -63,6 +63,8 @@ pub struct Checkpoint {
     pub(crate) had_other_spec: BTreeSet<String>,
     /// The services that were failing in their last good version before the first write.
     pub(crate) were_failing: BTreeSet<String>,
+    /// The services that run only once if they exit with 0 during this deploy.
+    pub(crate) first_runs: BTreeSet<String>,
     pub(crate) renews_certificate: bool,
     pub(crate) starts_service: bool,
     pub(crate) ports: Ports,

@@ -7,10 +7,10 @@ use crate::writes::Deploy;
 use crate::{api, restore};
 use anyhow::{Result, bail};
 use shoal_api_types::access::Role;
-use shoal_api_types::swarm::RevisionOutcome;
+use shoal_api_types::swarm::{RevisionOutcome, Task};
 use shoal_node_core_compose::STILL_SERVES;
 use shoal_node_core_compose::history::{self, Target};
-use shoal_node_core_compose::{Findings, restore as decide};
+use shoal_node_core_compose::{Findings, first_run, restore as decide};
 use std::collections::BTreeSet;
 
 const UNCHANGED: &str = "No service was changed";
@@ -115,6 +115,10 @@ impl Applier<'_> {
                     .extend(decide::with_other_image(&live, &fallback.services));
                 checkpoint.had_other_spec = decide::with_other_spec(&live, &fallback.services);
                 checkpoint.were_failing = history::failing_in_good_version(&live, fallback);
+                let list = async || api::objects::<Task>(self.client, "/tasks", self.stack).await;
+                let tasks = self.retry(list).await?;
+                checkpoint.first_runs =
+                    first_run::candidates(&deploy.stack, &live, &fallback.services, &tasks);
             }
             let awaited = self
                 .retry(async || self.write_services(deploy, checkpoint).await)
@@ -131,6 +135,7 @@ impl Applier<'_> {
         let options = Options {
             hides_unchanged: true,
             is_fatal: Some(&returns),
+            first_runs: Some(&checkpoint.first_runs),
         };
         let awaited = checkpoint.awaited.as_deref().unwrap_or_default();
         self.watch(restore::watched(awaited), options).await

@@ -8,6 +8,7 @@ mod applier;
 pub mod changes;
 mod deploy;
 mod evidence;
+mod first_run;
 mod pruning;
 mod restore;
 mod rollback;

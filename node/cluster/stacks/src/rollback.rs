@@ -180,7 +180,7 @@ impl Applier<'_> {
         }
         let options = Options {
             hides_unchanged: true,
-            is_fatal: None,
+            ..Options::default()
         };
         self.watch(watched, options).await
     }

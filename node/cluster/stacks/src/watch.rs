@@ -24,6 +24,8 @@ pub(crate) struct Options<'a> {
     pub hides_unchanged: bool,
     /// Whether this service's failure ends the wait for the others.
     pub is_fatal: Option<&'a dyn Fn(&str) -> bool>,
+    /// The services that run only once if they exit with 0.
+    pub first_runs: Option<&'a BTreeSet<String>>,
 }
 
 impl Applier<'_> {
@@ -37,9 +39,17 @@ impl Applier<'_> {
         let mut is_shown = vec![!options.hides_unchanged; watched.len()];
         let width = watched.iter().map(|one| one.name.len()).max().unwrap_or(0);
         let (seen, is_late) = loop {
-            let seen = self.retry(async || self.look(&watched, began).await).await;
-            let seen = seen.context("could not follow the rollout, which the cluster continues")?;
-            observe(&mut watched, &seen);
+            let look = async || {
+                let seen = self.look(&watched, began).await?;
+                let is_ending = self.end_first_runs(options.first_runs, &seen).await?;
+                anyhow::Ok((seen, is_ending))
+            };
+            let looked = self.retry(look).await;
+            let (seen, is_ending) =
+                looked.context("could not follow the rollout, which the cluster continues")?;
+            if !is_ending {
+                observe(&mut watched, &seen);
+            }
             let rows = watched.iter().zip(&mut is_shown).filter_map(|(one, is_shown)| {
                 *is_shown |= one.is_written() || one.state != State::Ready;
                 is_shown.then(|| row(one, width))

@@ -8,9 +8,11 @@ use shoal_raft_store::State;
 
 /// It is not restarted after exit status 0, and has no visitors.
 pub fn may_finish(spec: &ServiceSpec) -> bool {
-    !RestartRules::of(&spec.task_template).restarts(TaskState::Complete)
-        && !has_http_routes(&spec.labels)
-        && spec.endpoint_spec.as_ref().is_none_or(|it| it.ports.is_empty())
+    !RestartRules::of(&spec.task_template).restarts(TaskState::Complete) && !has_visitors(spec)
+}
+
+pub fn has_visitors(spec: &ServiceSpec) -> bool {
+    has_http_routes(&spec.labels) || spec.endpoint_spec.as_ref().is_some_and(|it| !it.ports.is_empty())
 }
 
 /// Whether the task has done its work. One that ends where the previous version kept running has failed instead.

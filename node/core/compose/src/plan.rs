@@ -170,6 +170,7 @@ fn step<'a>(
     };
     carry_over(service, &old.spec, &mut spec);
     crate::project_files::takeover::settle(&mut spec, old, cluster, tasks);
+    crate::first_run::carry_over(&old.spec, &mut spec, cluster);
     let mut changes = diff::changes(&old.spec, &protection::as_stored(Some(&old.spec), &spec), cluster);
     // The confirmation of an earlier deploy ends with the next real change.
     changes.retain(|change| !change.field.ends_with(VOLUME_LEAVE) || spec.labels.contains_key(VOLUME_LEAVE));

@@ -240,6 +240,9 @@ impl Watched {
         if let Some(schedule) = service.spec.labels.get(cron::LABEL) {
             return (State::Ready, format!("scheduled: {schedule}"));
         }
+        if crate::first_run::is_finished(&service.spec) {
+            return (State::Ready, "has run once".into());
+        }
         let replicas = Progress::of_listing(service, &seen.tasks);
         let rollout = &replicas.rollout;
         // The update of an interrupted deploy may still fail.

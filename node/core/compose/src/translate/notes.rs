@@ -28,7 +28,7 @@ fn restarts(project: &Project<'_>, services: &[Service]) {
     );
     if !keys.is_empty() {
         project.root.at("services.*.restart").note(format!(
-            "without it a task starts again even after exit status 0, unlike under Compose ({keys}): set \"no\" to run it once"
+            "without it a task starts again even after exit status 0, unlike under Compose ({keys}), unless it ends during its first deploy: set \"no\" to run it once"
         ));
     }
 }

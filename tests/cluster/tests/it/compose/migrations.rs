@@ -57,6 +57,32 @@ fn a_return_neither_runs_a_migration_nor_waits_for_it() {
     });
 }
 
+const SEEDED: &str = r#"
+services:
+  seed: {image: IMAGE, command: sh -c "echo 1 | tee -a /d/runs", volumes: ["data:/d"]}
+  web: {image: IMAGE, command: sleep 999, stop_signal: SIGKILL, depends_on: [seed]}
+volumes: {data: }
+"#;
+
+#[test]
+#[ignore = "waits for the restart delay: tests/run long stacks"]
+fn a_seed_without_a_restart_setting_runs_once() {
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "seeded", SEEDED);
+    // The monitor time of `web` outlasts the restart delay of `seed`.
+    p.expect(DEPLOY, 0, &["seeded_seed: exited with status 0"]);
+    let runs = p.docker("volume inspect -f {{.Mountpoint}} seeded_data") + "/runs";
+    assert_eq!(p.docker("service logs --raw seeded_seed"), "1");
+    p.expect(DEPLOY, 0, &["is up to date"]);
+    assert_eq!(std::fs::read_to_string(&runs).unwrap(), "1\n");
+
+    p.edit("compose.yaml", "echo 1", "echo 2");
+    p.expect(DEPLOY, 0, &["seeded_seed: exited with status 0"]);
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    p.expect(DEPLOY, 0, &["is up to date"]);
+    assert_eq!(std::fs::read_to_string(&runs).unwrap(), "1\n2\n");
+}
+
 fn one_that_nobody_awaits(p: &Project<'_>) {
     p.expect(DEPLOY, 0, &[]);
     p.edit("compose.yaml", "VERSION: \"1\"", "VERSION: \"2\"");
