@@ -4,7 +4,7 @@ use crate::standby::{Point, Settings, Versions};
 use crate::{NodeId, StandbyId, Task, TaskId};
 use serde::{Deserialize, Serialize};
 use shoal_api_types::swarm::StandbyProblem;
-use shoal_api_types::transfer::VolumeIdentity;
+use shoal_api_types::transfer::{BackupCounts, VolumeIdentity};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -28,6 +28,9 @@ pub struct StandbyOrder {
     pub identities: BTreeMap<String, VolumeIdentity>,
     /// For `Send`: the versions that the volumes must have reached.
     pub versions: Versions,
+    /// For `Send` and `Receive`: the counts of the volumes' newest backups.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub backup_counts: BackupCounts,
     /// For `Receive`: the owner may lack writes of a point from before this epoch.
     pub replaced: u64,
     /// For `Discard`: the copy's files are kept as locked volumes.

@@ -223,6 +223,7 @@ impl Scheduler {
             return Ok((repository, BackupJob::default()));
         }
         let mut job = wanted.job(source)?;
+        job.counts = serials::newest_counts(source, catalog);
         let mut repository = self.keys_for(&source.subject.node_id, target, Key::Backup(source))?;
         repository.may_init = reset
             || !catalog

@@ -6,7 +6,7 @@ use futures_util::StreamExt;
 use serde::{Deserialize, Serialize};
 use shoal_api_backend::{BoxStream, Bytes, Error};
 use shoal_api_types::swarm::StandbyProblem;
-use shoal_api_types::transfer::VolumeIdentity;
+use shoal_api_types::transfer::{BackupCount, BackupCounts, VolumeIdentity};
 use shoal_api_wire::standby::Frame;
 use shoal_api_wire::standby::frame::Content;
 use shoal_node_core_cluster::standby::rules::Peer;
@@ -47,6 +47,15 @@ pub struct Source {
     /// The volume's own version before this round. 0.4.0 sends none.
     #[serde(default)]
     pub volume_version: Option<VolumeVersion>,
+    /// 0.4.0 sends none.
+    #[serde(default)]
+    pub backup_count: Option<BackupCount>,
+}
+
+pub fn backup_counts(sources: &[Source]) -> BackupCounts {
+    let all = sources.iter();
+    all.filter_map(|source| Some((source.name.clone(), source.backup_count.clone()?)))
+        .collect()
 }
 
 pub fn versions(sources: &[Source]) -> Versions {

@@ -5,6 +5,7 @@ use crate::problem::{self, Result};
 use crate::worker::{Worker, copy_id};
 use futures_util::{StreamExt, TryFutureExt};
 use shoal_api_backend::{Class, Error};
+use shoal_api_types::swarm::StandbyProblemKind;
 use shoal_api_wire::standby::frame::Content;
 use shoal_api_wire::standby::{self, Begin, Commit, End, Frame};
 use shoal_node_agent::boot_time;
@@ -43,6 +44,8 @@ pub async fn round(worker: &Worker, mirrors: &mut Mirrors, stopped_tasks: &[Stri
     let versions = frames::versions(&sources);
     rules::check_versions(&order.name, &order.versions, &versions)?;
     rules::check_source(&order, None, &identities)?;
+    rules::check_backup_counts(&order, &frames::backup_counts(&sources))?;
+    check_no_substitute(worker, order.volumes.clone()).await?;
 
     let (outgoing, queued) = mpsc::channel(QUEUE);
     let begin = Begin {
@@ -117,6 +120,21 @@ pub async fn round(worker: &Worker, mirrors: &mut Mirrors, stopped_tasks: &[Stri
     Ok(point)
 }
 
+/// A volume keeps its identity and its version while its own disk is not mounted.
+async fn check_no_substitute(worker: &Worker, volumes: Vec<String>) -> Result<()> {
+    let find = move |table: &VolumeTable| table.find_substitute(volumes);
+    match worker.node.on_disk(find).await.map_err(problem::failed)? {
+        None => Ok(()),
+        Some(name) => Err(problem::new(
+            StandbyProblemKind::SourceMissing,
+            format!(
+                "volume {name} has other files in the place of its data, so the standby copy is no longer updated: \
+                 mount its disk, or see `shoal status`"
+            ),
+        )),
+    }
+}
+
 /// The standby has decided by the `announced` size whether to keep its last point.
 async fn check_size(worker: &Worker, volumes: Vec<String>, announced: u64) -> Result<()> {
     let measure = move |table: &VolumeTable| volumes.iter().map(|name| bytes_of(table, name)).sum();
@@ -164,6 +182,7 @@ fn describe_volume(
         bytes: bytes_of(table, name)?,
         version,
         volume_version: Some(table.version(name)?),
+        backup_count: table.count_of(name),
     })
 }
 

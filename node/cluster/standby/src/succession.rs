@@ -35,6 +35,7 @@ pub async fn admit(
         &found,
     )?;
     rules::check_source(order, point, &new.identities)?;
+    rules::check_backup_counts(order, &frames::backup_counts(sources))?;
     let is_worth_keeping = precedes_deletion(worker, point, sources).await;
     if last
         .take_if(|last| is_worth_keeping || !rules::succeeds(&new, &last.point, order.replaced))

@@ -5,6 +5,7 @@
 use crate::{records, retention};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{FailureKind, JobError, JobReport, Source, SourceKind, StoredSnapshot};
+use shoal_api_types::transfer::BackupCounts;
 
 const TAG: &str = "serial=";
 /// A backup that follows another within this time, in the same daemon, skips the comparison.
@@ -94,6 +95,21 @@ pub fn is_unchecked(source: &Source, started: Timestamp) -> bool {
         && source.subject.kind != SourceKind::Cluster
         && !source.awaits_restore
         && source.last.as_ref().is_some_and(|last| last.time <= started)
+}
+
+/// The counts of the newest backups by `all` active sources on the node. Reverted data would otherwise catch up through a
+/// source whose last backup is older than the image.
+pub fn newest_counts(source: &Source, all: &[Source]) -> BackupCounts {
+    let mut counts = source.required_counts();
+    let others = all
+        .iter()
+        .filter(|other| other.active && other.subject.node_id == source.subject.node_id);
+    for (name, count) in others.flat_map(Source::required_counts) {
+        if let Some(own) = counts.get_mut(&name).filter(|own| own.is_behind(&count)) {
+            *own = count;
+        }
+    }
+    counts
 }
 
 /// Refuses data that is from before its newest recorded backup.

@@ -217,6 +217,13 @@ impl Volumes {
 }
 
 impl VolumeTable {
+    /// The first of these volumes that is in the place of the one that had the data. Blocks.
+    pub fn find_substitute(&self, names: Vec<String>) -> Result<Option<String>> {
+        let mounts = mount_table().map_err(io("read", "the mount table"))?;
+        let mut all = names.into_iter();
+        Ok(all.find(|name| !self.recognize_volume(name, self.has_files(name) == Ok(false), &mounts)))
+    }
+
     /// With the host path that the volume binds. `None` for the incomplete copy of a move, for a retired volume,
     /// and if its directory was deleted.
     fn describe(&self, volume: Volume) -> Option<(FoundVolume, Option<String>)> {

@@ -13,6 +13,7 @@ use shoal_api_types::backup::{
 };
 use shoal_api_types::swarm::PromoteRequest;
 use shoal_node_core_backup::restoring;
+use shoal_node_core_cluster::standby::is_copy_behind_backup;
 use shoal_raft_objects::Standby;
 use std::collections::BTreeSet;
 
@@ -153,14 +154,12 @@ impl Scheduler {
         progress: &Progress,
     ) -> Result<()> {
         let is_requested = order.request.version == STANDBY_VERSION;
-        let records: Vec<_> = self
-            .state()?
-            .unwrap_or_default()
-            .standbys()
-            .iter()
-            .cloned()
-            .collect();
+        let state = self.state()?.unwrap_or_default();
+        let records = Vec::from_iter(state.standbys().iter().cloned());
         for record in records {
+            if !is_requested && is_copy_behind_backup(&state, &record) {
+                continue;
+            }
             let is_own = |subject: &Subject| is_member(&record, subject);
             let set = order.meaning.sets.iter().find(|set| is_own(&set.subject));
             let whole = record

@@ -153,7 +153,9 @@ fn awaited_nodes(state: &State, task: &Task, name: &VolumeName) -> Vec<NodeId> {
 
 /// Its time, and the command that makes it the live data.
 fn newest_copy(state: &State, copy: &Volume) -> Option<(Timestamp, String)> {
-    let standby = crate::standby::of_volume(state, &copy.name, &copy.node).and_then(|record| {
+    let standby = crate::standby::of_volume(state, &copy.name, &copy.node)
+        .filter(|record| !crate::standby::is_copy_behind_backup(state, record));
+    let standby = standby.and_then(|record| {
         let point = record
             .copy
             .iter()

@@ -41,12 +41,19 @@ pub(crate) fn required(state: &State, task: &Task) -> BackupCounts {
     let names = volumes::awaited(state, task)
         .into_iter()
         .map(|name| name.at(state, &task.node_id));
+    counts(state, names, &task.node_id)
+}
+
+/// The counts that the current copies on `node` must have reached.
+pub(crate) fn counts(state: &State, names: impl Iterator<Item = String>, node: &NodeId) -> BackupCounts {
     names
-        .filter(|name| {
-            records::get(state, name, &task.node_id).is_some_and(|copy| copy.state == CopyState::Current)
-        })
-        .filter_map(|name| newest(state, &name, &task.node_id).map(|count| (name, count)))
+        .filter(|name| records::get(state, name, node).is_some_and(|copy| copy.state == CopyState::Current))
+        .filter_map(|name| newest(state, &name, node).map(|count| (name, count)))
         .collect()
+}
+
+pub(crate) fn is_detected(state: &State, name: &str, node: &NodeId) -> bool {
+    records::get(state, name, node).is_some_and(|copy| copy.missing && copy.reverted)
 }
 
 pub(super) fn can_wait(state: &State, task: &Task) -> bool {
@@ -65,7 +72,7 @@ pub(crate) fn judge(state: &State, copy: &mut Volume, found: &FoundVolume) {
 
 /// The writes with which the backups continue from the older data.
 pub(crate) fn accept(state: &State, name: &str, node: &NodeId) -> Vec<Write> {
-    let is_reverted = records::get(state, name, node).is_some_and(|copy| copy.missing && copy.reverted);
+    let is_reverted = is_detected(state, name, node);
     let writes = backups(state, name, node)
         .filter(|_| is_reverted)
         .map(|(stored, _)| {

@@ -185,6 +185,16 @@ pub(super) fn begin(
         copied
     })?;
     let [volumes, uncopied] = cargo_for(target);
+    // On the target, reverted data or a substitute would pass for the newest data.
+    let is_missing = |name: &str| records::get(state, name, &source.id).is_some_and(|copy| copy.missing);
+    if let Some(volume) = volumes.iter().find(|volume| is_missing(&volume.source)) {
+        return Err(format!(
+            "volume {0} on {1} is missing, or older than its newest backup: restore it, or accept what is there with \
+             `shoal volume use {1}/{0}`",
+            volume.source,
+            source.display_name()
+        ));
+    }
     let mut new = ReplicaMove {
         id: ids.next_id(),
         companions: group.iter().map(|member| member.id()).collect(),

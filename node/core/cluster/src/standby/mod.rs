@@ -34,7 +34,7 @@ pub use requests::{Promotion, promote, reset};
 pub(crate) use status::{advice, way_out};
 pub use status::{ended, statuses};
 
-use crate::data::{Member, has_data};
+use crate::data::{Member, has_data, reverted};
 use crate::moves;
 use shoal_api_types::swarm::StandbyProblemKind::{
     self, SourceBehind, SourceFailed, SourceMissing, SourceRecreated,
@@ -240,6 +240,16 @@ fn replace_in_place(record: &mut Standby) {
 fn is_copy_replaced(record: &Standby) -> bool {
     let point = whole_copy(record).and_then(|copy| copy.point.as_ref());
     point.is_some_and(|point| point.epoch < record.replaced)
+}
+
+/// Whether the whole copy lacks writes that a backup has, however late it was captured: a reverted volume continues it.
+pub fn is_copy_behind_backup(state: &State, record: &Standby) -> bool {
+    let point = whole_copy(record).and_then(|copy| copy.point.as_ref());
+    // Without versions, the owner could not report that it is behind the copy.
+    let mut compared = point.iter().flat_map(|point| point.versions.keys());
+    !owner_reports(record, &BROKEN)
+        && !is_disk_dead(state, record)
+        && compared.any(|name| reverted::is_detected(state, name, &record.owner))
 }
 
 /// It is refused if the record has changed since it was read.

@@ -1,6 +1,7 @@
 //! Each node's orders, derived from the records.
 
 use super::{moves_of, newest_versions, owner_has_data, replaced, tasks};
+use crate::data::reverted;
 use crate::keys::for_fetching;
 use crate::moves;
 use crate::volumes::records;
@@ -28,6 +29,7 @@ pub(super) fn of_record(state: &State, record: &Standby, node: &NodeId) -> Vec<S
         identities: record.identities.clone(),
         ..StandbyOrder::default()
     };
+    let backup_counts = || reverted::counts(state, record.volumes.iter().cloned(), &record.owner);
     let mut all = Vec::new();
     if record.owner == *node && matches!(record.phase, Phase::Copying | Phase::Fencing(_)) {
         let copy = record
@@ -43,6 +45,7 @@ pub(super) fn of_record(state: &State, record: &Standby, node: &NodeId) -> Vec<S
                 .unwrap_or_default(),
             tasks: leased.map(|task| task.id.clone()).collect(),
             versions: newest_versions(record),
+            backup_counts: backup_counts(),
             ..order(Duty::Send, copy.map_or(0, |copy| copy.generation))
         });
     }
@@ -69,6 +72,8 @@ pub(super) fn of_record(state: &State, record: &Standby, node: &NodeId) -> Vec<S
             peer: record.owner.clone(),
             templates: Vec::from_iter(templates(state, record, node).into_iter().map(for_fetching)),
             replaced: replaced(state, record, copy),
+            // A reverted owner begins with the order that was saved in its image.
+            backup_counts: backup_counts(),
             ..order(duty(state, record, copy), copy.generation)
         });
     }
@@ -138,6 +143,11 @@ pub(crate) fn concerned_nodes(view: &State, event: &Event) -> Vec<NodeId> {
         (_, Object::Task(task)) => view.standbys_of_service(&task.service.name).collect(),
         (_, Object::Node(node)) => view.standbys_of_node(&node.id).collect(),
         (_, Object::Volume(copy)) => view.standbys_of_node(&copy.node).collect(),
+        (_, Object::BackupSource(backup)) => {
+            let is_saved = |name: &String| backup.source.subject.volumes.contains(name);
+            let all = view.standbys().iter();
+            all.filter(|record| record.volumes.iter().any(is_saved)).collect()
+        }
         (Some(Object::Cluster(old)), Object::Cluster(new)) if moves::is_progress(event) => {
             let changed = new.moves.iter().filter(|moving| !old.moves.contains(moving));
             changed

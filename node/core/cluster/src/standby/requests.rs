@@ -130,6 +130,12 @@ fn warnings(state: &State, record: &Standby, target: &NodeId) -> Vec<String> {
     {
         all.push("the copy is from before the volumes were last moved or replaced".into());
     }
+    if super::is_copy_behind_backup(state, record) {
+        all.push(format!(
+            "the copy lacks writes that the newest backup has: `shoal data restore {}` continues from that backup",
+            record.name
+        ));
+    }
     if let Err(why) = choice::check_room(state, record, &members(state, record), &target) {
         all.push(format!(
             "the tasks cannot start on {} at present: {why}",

@@ -1,7 +1,7 @@
 //! A node's own decisions. Each takes the newest order that the node has stored.
 
 use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind};
-use shoal_api_types::transfer::VolumeIdentity;
+use shoal_api_types::transfer::{BackupCounts, VolumeIdentity};
 use shoal_raft_objects::standby::{Point, Versions, VolumeVersion};
 use shoal_raft_objects::{Duty, NodeId, StandbyOrder, TaskId};
 use std::collections::BTreeMap;
@@ -115,6 +115,22 @@ pub fn check_versions(replica: &str, required: &Versions, found: &Versions) -> R
                 "volume {name} is older than its standby copy, as if its disk was reverted: continue with the newer data \
                  by `shoal service promote {replica}`, or with the older by `shoal service standby --reset {replica}`. \
                  The other is kept"
+            ),
+        }),
+    }
+}
+
+/// Refuses volumes that are older than their newest backup: their copy would pass for the newest data.
+pub fn check_backup_counts(order: &StandbyOrder, found: &BackupCounts) -> Result<(), StandbyProblem> {
+    let mut all = order.backup_counts.iter();
+    match all.find(|(name, newest)| found.get(*name).is_some_and(|own| own.is_behind(newest))) {
+        None => Ok(()),
+        Some((name, _)) => Err(StandbyProblem {
+            kind: StandbyProblemKind::SourceBehind,
+            message: format!(
+                "volume {name} is older than its newest backup, as if its disk was reverted, so the standby copy is no \
+                 longer updated: continue from the newest copy with `shoal data restore {}`, or see `shoal status`",
+                order.name
             ),
         }),
     }

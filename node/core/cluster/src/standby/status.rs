@@ -220,6 +220,8 @@ fn progress(state: &State, record: &Standby) -> Option<String> {
         Phase::Copying if has_failed(state, record) => {
             let extent = if super::is_copy_replaced(record) {
                 ", which is from before the last restore or reset"
+            } else if super::is_copy_behind_backup(state, record) {
+                ", which lacks writes that the newest backup has"
             } else if refusal::has_all_writes(state, record) {
                 ", which has all writes"
             } else {

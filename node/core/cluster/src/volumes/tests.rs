@@ -7,6 +7,7 @@ mod network_folders;
 mod placement;
 mod removal;
 mod restored_states;
+mod reverted_owners;
 mod sets;
 mod sole;
 mod writers;

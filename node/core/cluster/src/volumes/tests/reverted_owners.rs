@@ -1,0 +1,91 @@
+//! The volume on n1 is from before its newest backup. Its standby copy on n2 was captured after that backup.
+
+use super::World;
+use super::restored_states::running;
+use crate::standby::{self, rules};
+use crate::volumes::records;
+use shoal_api_types::backup::{GoodBackup, Source};
+use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind};
+use shoal_api_types::transfer::{BackupCount, BackupCounts};
+use shoal_raft_objects::standby::{Point, VolumeVersion};
+use shoal_raft_objects::{BackupSource, Time, Volume, Write};
+
+fn counts(count: u64) -> BackupCounts {
+    let created_at = "2026".into();
+    [("data".into(), BackupCount { created_at, count })].into()
+}
+
+fn backed_up(problem: Option<StandbyProblemKind>) -> World {
+    let (mut world, mut record) = running();
+    (record.name, record.members) = ("db.1".into(), vec![("db".into(), 1)]);
+    record.owner_problem = problem.map(|kind| StandbyProblem {
+        kind,
+        message: String::new(),
+    });
+    record.copy.as_mut().expect("a copy").point = Some(Point {
+        epoch: 1,
+        taken_at: Time(60_000_000_000),
+        versions: [("data".into(), VolumeVersion::default())].into(),
+        ..Point::default()
+    });
+    let mut source = Source {
+        target: "store".into(),
+        name: "db.1".into(),
+        identities: [("data".into(), "a".into())].into(),
+        last: Some(GoodBackup {
+            counts: counts(2),
+            ..GoodBackup::default()
+        }),
+        ..Source::default()
+    };
+    source.subject.node_id = "n1".into();
+    let source = BackupSource::from(source);
+    world.write(vec![Write::Create(record.into()), Write::Create(source.into())]);
+    world
+}
+
+fn detect(world: &mut World) {
+    let stored = records::get(&world.state, "data", &"n1".into()).expect("a record");
+    let mut copy = Volume::clone(stored);
+    (copy.missing, copy.reverted) = (true, true);
+    let touched = copy.meta.touched;
+    world.write(vec![Write::Update {
+        touched,
+        object: copy.into(),
+    }]);
+}
+
+#[test]
+fn both_nodes_refuse_a_round_until_a_user_accepts_the_data() {
+    let mut world = backed_up(None);
+    let admits = |world: &World, found: &BackupCounts| {
+        ["n1", "n2"].map(|node| {
+            let order = standby::orders(&world.state, &node.into()).remove(0);
+            rules::check_backup_counts(&order, found).is_ok()
+        })
+    };
+    assert_eq!(admits(&world, &counts(1)), [false; 2]);
+    assert_eq!(admits(&world, &counts(2)), [true; 2]);
+    assert_eq!(admits(&world, &BackupCounts::new()), [true; 2]);
+    detect(&mut world);
+    world.write(records::choose(&world.state, "data", &"n1".into()).expect("a choice"));
+    assert_eq!(admits(&world, &counts(1)), [true; 2]);
+}
+
+#[test]
+fn the_copy_is_advised_only_if_the_reverted_volume_is_behind_it() {
+    for (problem, command) in [
+        (None, "shoal data restore store/db.1"),
+        (Some(StandbyProblemKind::Failed), "shoal data restore store/db.1"),
+        (
+            Some(StandbyProblemKind::SourceBehind),
+            "shoal service promote db.1",
+        ),
+    ] {
+        let mut world = backed_up(problem);
+        detect(&mut world);
+        let task = world.state.tasks().iter().next().expect("a task");
+        let missing = crate::data::missing(&world.state, task, Some(&"n1".into())).expect("missing data");
+        assert_eq!(missing.command.as_deref(), Some(command));
+    }
+}
