@@ -50,6 +50,7 @@ pub fn explain_at(state: &State, service: &Service, now: Time) -> ServiceExplana
             .then(|| "The service is stopped: `shoal service start` starts it.".into()),
     );
     notes.extend(rebalance::note(state, service));
+    notes.extend(dependency_note(state, service));
     let dependencies = depends::statuses(state, service);
     let (rollout, replicas) = describe(state, service, &slots, now);
     let not_running = |is_wanted: bool| {
@@ -178,6 +179,16 @@ fn update_note(state: &State, service: &Service, slot: &Slot) -> Option<String> 
     Some(format!(
         "The update of {} waits: {reason}.",
         replica_name(state, task)
+    ))
+}
+
+/// It is no remedy, because only the user knows whether the version suits the data without its migration.
+fn dependency_note(state: &State, service: &Service) -> Option<String> {
+    let failed = depends::failed_dependency(state, service)?;
+    Some(format!(
+        "If this version works although {failed} has failed, `shoal service update --label-rm {} {}` starts it.",
+        shoal_node_core_schedule::depends::LABEL,
+        service.spec.name
     ))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::allocator::former;
 use crate::draft::Draft;
-use crate::orchestrator;
+use crate::orchestrator::{self, depends};
 use crate::replacement::version;
 use crate::task::{by_age, is_assigned, is_over, is_wanted, was_stopped};
 use crate::volumes;
@@ -25,6 +25,9 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
     let specs = service
         .iter()
         .flat_map(|service| service.previous_spec.iter().chain([&service.spec]));
+    let released = service
+        .as_ref()
+        .and_then(|service| depends::released_task(draft.state(), service).cloned());
     for slot in orchestrator::slots(tasks) {
         if draft.is_full() {
             break;
@@ -69,7 +72,7 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
         let replaced = (service.as_ref().zip(slot.tasks.first()))
             .and_then(|(service, any)| version::last_replaced(state, service, any).cloned());
         let needed = with_volumes.chain(rested).chain(stopped).chain(&replaced);
-        let needed: Vec<_> = needed.collect();
+        let needed: Vec<_> = needed.chain(&released).collect();
         for task in history.into_iter().filter(|t| is_over(t) && !is_wanted(t)) {
             if left <= limit {
                 break;

@@ -1,6 +1,6 @@
 //! What becomes of a cluster's objects when one manager starts over with them.
 
-use crate::orchestrator::{depends, restart, slots, update};
+use crate::orchestrator::{depends, is_dirty, restart, slots, update};
 use crate::replacement::{is_serving, version};
 use crate::task::{self, is_over, was_stopped};
 use shoal_node_core_schedule::cron;
@@ -65,21 +65,15 @@ pub fn left_behind(state: &State) -> Vec<Write> {
         id: id.to_owned(),
         touched: None,
     };
-    let has_ended = |task: &Task| {
-        task.slot != 0
-            && state
-                .tasks_of_slot(&task.service_id, task.slot)
-                .all(|t| is_over(t))
-    };
-    let tasks = state.tasks().iter().filter(|task| !has_ended(task));
+    let tasks = state.tasks().iter().filter(|task| !has_ended(state, task));
+    let kept = state
+        .services()
+        .iter()
+        .flat_map(|service| kept_tasks(state, service));
     tasks
         .map(|task| delete(Kind::Task, task.id.as_str()))
-        .chain(
-            state
-                .tasks()
-                .iter()
-                .filter_map(|task| keep_as_stopped(state, task)),
-        )
+        // An update cannot take a task off its node.
+        .chain(kept.map(|task| Write::Create(task.into())))
         .chain(crate::volumes::rejoined::note_standbys(state))
         .chain(
             state
@@ -101,33 +95,48 @@ pub fn left_behind(state: &State) -> Vec<Write> {
         .collect()
 }
 
-/// Only its task shows which version a replica ran despite an unfinished update, of its own service or of a dependency. As a
-/// stopped task it makes that version start again.
-fn keep_as_stopped(state: &State, task: &Task) -> Option<Write> {
-    let service = state.service(&task.service_id)?;
-    let is_needed = is_serving(task)
-        && task.slot != 0
-        && task.job_iteration.is_none()
-        && version::last_task(state, task).is_some_and(|last| last.id == task.id)
-        && (version::after_stop(state, service, task).is_some()
-            || depends::is_any_unfinished(state, service));
-    is_needed.then(|| {
-        let stopped = Task {
-            // Its former node must not count as the place of its data.
-            node_id: NodeId::default(),
-            networks: Vec::new(),
-            desired: TaskState::Shutdown,
-            stop_reason: Some(StopReason::ServiceStopped),
-            status: TaskStatus {
-                state: TaskState::Shutdown,
-                timestamp: task.status.timestamp,
-                ..TaskStatus::default()
-            },
-            ..task.clone()
-        };
-        // An update cannot take a task off its node.
-        Write::Create(stopped.into())
-    })
+fn has_ended(state: &State, task: &Task) -> bool {
+    task.slot != 0
+        && state
+            .tasks_of_slot(&task.service_id, task.slot)
+            .all(|t| is_over(t))
+}
+
+/// Only its task shows which version a replica ran despite an unfinished update, of its own service or of a dependency, and that
+/// a spec is past its dependencies. As a stopped task it makes that version start again.
+fn kept_tasks(state: &State, service: &Service) -> Vec<Task> {
+    let is_needed = |task: &Task| {
+        is_serving(task)
+            && task.slot != 0
+            && task.job_iteration.is_none()
+            && version::last_task(state, task).is_some_and(|last| last.id == task.id)
+            && (version::after_stop(state, service, task).is_some()
+                || depends::is_any_unfinished(state, service))
+    };
+    let needed = state.tasks_of_service(&service.id).filter(|task| is_needed(task));
+    let mut kept: Vec<Task> = needed.map(|task| as_stopped(task)).collect();
+    if kept.is_empty() {
+        let released = depends::released_task(state, service).filter(|task| !has_ended(state, task));
+        kept.extend(released.map(|task| as_stopped(task)));
+    }
+    kept
+}
+
+fn as_stopped(task: &Task) -> Task {
+    Task {
+        // Its former node must not count as the place of its data.
+        node_id: NodeId::default(),
+        networks: Vec::new(),
+        desired: TaskState::Shutdown,
+        stranded: false,
+        stop_reason: Some(StopReason::ServiceStopped),
+        status: TaskStatus {
+            state: TaskState::Shutdown,
+            timestamp: task.status.timestamp,
+            ..TaskStatus::default()
+        },
+        ..task.clone()
+    }
 }
 
 /// The service with the version that its replicas ran, if an update had not completed any of them or had failed.
@@ -169,8 +178,15 @@ pub fn completions(state: &State, service: &Service) -> Vec<Task> {
     newest.map(|task| Task::clone(task)).filter(is_done).collect()
 }
 
-/// Starts a service that was created again as stopped, with the [`completions`] that it had. Restored data has their results.
-pub fn start_completed(service: &Service, done: &[Task], ids: &mut dyn IdSource) -> Vec<Write> {
+/// A stopped task that shows that the [`working_version`] of a service was past its dependencies.
+pub fn release(state: &State, working: &Service) -> Option<Task> {
+    let task = depends::released_task(state, working)?;
+    let node = state.node(&task.node_id).map(|node| &**node);
+    (!is_dirty(working, task, node)).then(|| as_stopped(task))
+}
+
+/// Starts a service that was created again as stopped, with its [`completions`], whose results the restored data has, or its [`release`].
+pub fn start_with_history(service: &Service, history: &[Task], ids: &mut dyn IdSource) -> Vec<Write> {
     let started = Service {
         stopped: false,
         ..service.clone()
@@ -179,7 +195,7 @@ pub fn start_completed(service: &Service, done: &[Task], ids: &mut dyn IdSource)
         touched: service.meta.touched,
         object: started.into(),
     }];
-    for old in done {
+    for old in history {
         // A replica's former node must not count as the place of its data.
         let node = if old.slot == 0 {
             old.node_id.clone()
@@ -187,7 +203,8 @@ pub fn start_completed(service: &Service, done: &[Task], ids: &mut dyn IdSource)
             NodeId::default()
         };
         let mut new = task::new(service, old.slot, node, old.status.timestamp, ids);
-        (new.desired, new.status.state) = (old.desired, TaskState::Complete);
+        (new.desired, new.status.state) = (old.desired, old.status.state);
+        new.stop_reason = old.stop_reason.filter(|_| was_stopped(old));
         new.status.message.clone_from(&old.status.message);
         writes.push(Write::Create(new.into()));
     }

@@ -29,28 +29,33 @@ impl Control {
         crate::volumes::before_write(&self.manager, &spec).await?;
         let (id, spec) = (&ServiceId::draw(&mut Ids), &spec);
         self.provide_certificate(id, spec).await?;
-        let done = &recovery::completions(saved, old);
+        let done = recovery::completions(saved, old);
+        let has_completed = !done.is_empty();
+        let history = &match has_completed {
+            true => done,
+            false => Vec::from_iter(recovery::release(saved, old)),
+        };
         let decide = |state| async move {
             let mut write = self.creation(state, id, spec.clone()).await?;
             if let Write::Create(Object::Service(service)) = &mut write {
                 let service = std::sync::Arc::make_mut(service);
                 service.image = deploy::carried_over(&old.image);
-                service.stopped = !done.is_empty();
+                service.stopped = !history.is_empty();
             }
             Ok(write)
         };
         deploy::write_service(&self.manager.images, decide).await?;
-        if done.is_empty() {
+        if history.is_empty() {
             return Ok(false);
         }
         let start = |state: &State| {
             let writes = state
                 .service(id)
-                .map(|new| recovery::start_completed(new, done, &mut Ids));
+                .map(|new| recovery::start_with_history(new, history, &mut Ids));
             Ok((writes.unwrap_or_default(), ()))
         };
         self.manager.ledger.change(start).await?;
-        Ok(true)
+        Ok(has_completed)
     }
 
     /// Returns its id.

@@ -1,7 +1,7 @@
 //! A global service: one task on every node that qualifies.
 
 use super::slot::{self, Slot};
-use super::{Scene, restart, update};
+use super::{Scene, depends, restart, update};
 use crate::constraint;
 use crate::replacement::{Cause, lost, order, overlap, retire, version};
 use crate::scheduler::filter::platform;
@@ -30,6 +30,12 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
                 slot.wanted().for_each(|task| vacate(scene, service, task));
             }
             Some(node) if keep_excluded(scene, service, node, slot) => is_moving = true,
+            None if depends::released_task(scene.draft.state(), service)
+                .is_some_and(|task| task.node_id == slot.node) =>
+            {
+                let open = slot.tasks.iter().filter(|task| task::is_desired(task));
+                open.for_each(|task| vacate(scene, service, task));
+            }
             _ => remove(scene, slot),
         }
     }

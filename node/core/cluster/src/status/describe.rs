@@ -3,10 +3,12 @@
 use super::replica::{Replica, is_blocked, update_wait};
 use super::rollout::Progress;
 use crate::node_loss::{self, Delay};
-use crate::orchestrator::Slot;
+use crate::orchestrator::{Slot, depends, runs};
 use crate::scheduler::{fit, load_of};
 use crate::{data, task, volumes};
-use shoal_api_types::swarm::{ReplicaCode as Code, ReplicaPhase, ReplicaStatus, Rollout, RolloutState};
+use shoal_api_types::swarm::{
+    ReplicaCode as Code, ReplicaPhase, ReplicaStatus, Rollout, RolloutState, RunState,
+};
 use shoal_raft_objects::{Availability, Node, NodeState, Service, ServiceSpec, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
@@ -83,7 +85,22 @@ pub(crate) fn describe(
         }
         _ => {}
     }
+    if rollout.remedy.is_empty() {
+        rollout.remedy = dependency_remedy(state, service).unwrap_or_default();
+    }
     (rollout, replicas)
+}
+
+fn dependency_remedy(state: &State, service: &Service) -> Option<String> {
+    let name = depends::failed_dependency(state, service)?;
+    let failed = state.service_named(&name)?;
+    let needs_run = failed.spec.mode.is_job()
+        && runs::current(state, failed)
+            .is_some_and(|run| !matches!(run.state, RunState::Running | RunState::Completed));
+    Some(match needs_run {
+        true => retry(failed),
+        false => format!("shoal service explain {name}"),
+    })
 }
 
 pub(crate) fn replica_name(state: &State, task: &Task) -> String {

@@ -1,8 +1,15 @@
 //! Releases of a stack that is written in random order, as `docker stack deploy` does. The oracle watches the nodes.
 
+use super::fetch_ahead::{play, running};
 use super::random::seeds;
 use super::{perform, unreliable, watch};
+use shoal_api_types::swarm::DependencyState::{Failed, Met};
+use shoal_api_types::swarm::ServiceCommand::{Start, Stop};
+use shoal_node_core_cluster::orchestrator::depends;
+use shoal_node_core_cluster::{explain, recovery};
 use shoal_raft_objects::TaskState::{self, Complete, Running};
+use shoal_raft_objects::{Cluster, Proposal, Role, Write};
+use shoal_raft_store::Outcome;
 use shoal_tests_sim::plane::world::World;
 use std::collections::BTreeSet;
 
@@ -87,4 +94,87 @@ fn simulate(seed: u64) {
 #[test]
 fn no_dependent_starts_early() {
     seeds(4).for_each(simulate);
+}
+
+/// `web` serves, but the last run of its migration has failed.
+fn after_a_failed_migration(web: &str, migrate: &str) -> World {
+    let mut world = World::new(1, 4);
+    play(
+        &mut world,
+        &format!(
+            "create migrate image=once job=1 {migrate}; create web shoal.depends-on=migrate:completed {web}; run 20s; \
+             update migrate image=crash force=1; run 20s"
+        ),
+    );
+    assert!(running(&world) > 0);
+    world
+}
+
+#[test]
+fn a_recovery_holds_only_a_spec_that_never_ran() {
+    for options in ["replicas=2", "mode=global"] {
+        let mut world = after_a_failed_migration(options, "restart=none");
+        play(
+            &mut world,
+            "create new shoal.depends-on=migrate:completed; run 5s",
+        );
+        let mut state = world.state.clone();
+        let proposal = Proposal {
+            clock: state.clock(),
+            writes: recovery::left_behind(&state),
+            ..Default::default()
+        };
+        assert!(matches!(
+            state.apply(state.applied() + 1, &proposal),
+            Outcome::Applied(_)
+        ));
+        for (name, expected) in [("web", Met), ("new", Failed)] {
+            let service = world.service(name).unwrap();
+            assert_eq!(
+                depends::statuses(&state, &service)[0].state,
+                expected,
+                "{name} {options}"
+            );
+            assert_eq!(
+                recovery::release(&world.state, &service).is_some(),
+                expected == Met
+            );
+        }
+    }
+}
+
+#[test]
+fn a_spec_that_ran_starts_again_without_history_and_despite_its_job() {
+    for policy in ["restart=none", "restart=on-failure"] {
+        let mut world = after_a_failed_migration("replicas=2", policy);
+        let mut cluster = world.state.cluster().map(|known| Cluster::clone(known)).unwrap();
+        cluster.spec.task_history_limit = 0;
+        let (version, object) = (cluster.meta.version, cluster.into());
+        world.must(vec![Write::Spec { object, version }]);
+        for (command, expected) in [(Stop, 0), (Start, 2)] {
+            world.command("web", command).unwrap();
+            play(&mut world, "run 30s");
+            assert_eq!(running(&world), expected, "{policy}");
+        }
+    }
+}
+
+#[test]
+fn a_global_service_stays_released_when_its_only_node_is_removed() {
+    let mut world = after_a_failed_migration("mode=global constraint=node.role==worker", "restart=none");
+    world.remove_node("n4");
+    play(&mut world, "run 30s");
+    world.join("n5", Role::Worker);
+    play(&mut world, "run 30s");
+    assert_eq!(running(&world), 1);
+}
+
+#[test]
+fn a_failed_dependency_is_explained_with_both_ways_out() {
+    let mut world = after_a_failed_migration("replicas=1", "restart=none");
+    play(&mut world, "update web env=V=2; run 5s");
+    let found = explain(&world.state, &world.service("web").unwrap());
+    assert_eq!(found.rollout.unwrap().remedy, "shoal service run migrate");
+    let way_out = "`shoal service update --label-rm shoal.depends-on web`";
+    assert!(found.notes.iter().any(|note| note.contains(way_out)));
 }

@@ -82,12 +82,11 @@ fn judge(state: &State, dependent: &Service, edge: &Edge<'_>) -> DependencyStatu
     let Some(service) = edge.service else {
         return verdict(Waiting, "the service does not exist");
     };
+    // A spec that ran before a stop needs its dependency in any version, so an unfinished update does not keep it down.
+    let takes_any = || is_resuming(state, dependent) && !is_unreleased(state, dependent);
     if cron::is_scheduled(&service.spec) && edge.condition != Condition::Completed {
         verdict(Met, "")
-    } else if has_left_release(service, dependent)
-        && is_unreleased(state, dependent)
-        && !is_recovered(state, service, dependent)
-    {
+    } else if has_left_release(service, dependent) && is_unreleased(state, dependent) {
         verdict(Failed, "it was rolled back")
     } else if service.stopped && !service.spec.mode.is_job() {
         verdict(Waiting, "it is stopped: `shoal service start` starts it")
@@ -97,14 +96,16 @@ fn judge(state: &State, dependent: &Service, edge: &Edge<'_>) -> DependencyStatu
         verdict(Waiting, "it waits for its own dependencies")
     } else if service.spec.mode.is_job() {
         let status = judge_job(state, service, edge.condition);
-        match (status.state == Failed || service.stopped) && is_abandoned(service, dependent) {
+        // A job without a limit on its attempts never counts as failed.
+        let has_failed_attempt = status.state == Failed || !status.task_id.is_empty();
+        let is_waived = ((status.state == Failed || service.stopped) && is_abandoned(service, dependent))
+            || (has_failed_attempt && takes_any());
+        match is_waived {
             true => verdict(Met, ""),
             false => status,
         }
     } else {
-        // A spec that ran before a stop needs its dependency in any version, so an unfinished update does not keep it down.
-        let takes_any = is_resuming(state, dependent) && !is_unreleased(state, dependent);
-        judge_replicas(state, service, edge.condition, takes_any)
+        judge_replicas(state, service, edge.condition, takes_any())
     }
 }
 
@@ -134,22 +135,6 @@ fn is_abandoned(job: &Service, dependent: &Service) -> bool {
         && !cron::is_scheduled(&job.spec)
         && dependent.spec.labels.contains_key(STACK_REVISION)
         && job.previous_spec_version.max(Some(job.spec_version)) > Some(dependent.spec_version)
-}
-
-/// Whether the rollback was in the cluster from which this one was recovered, and did not hold `dependent` there. That then lacks
-/// tasks only because a recovery drops them.
-fn is_recovered(state: &State, service: &Service, dependent: &Service) -> bool {
-    let rolled_back_at = match service.spec.mode.is_job() {
-        true => service.last_execution,
-        false => service
-            .update_status
-            .as_ref()
-            .and_then(|status| status.started_at),
-    };
-    let times = rolled_back_at.zip(state.cluster());
-    !dependent.spec.mode.is_job()
-        && !update::is_paused(dependent)
-        && times.is_some_and(|(at, cluster)| at < cluster.meta.created_at)
 }
 
 fn judge_job(state: &State, job: &Service, condition: Condition) -> DependencyStatus {

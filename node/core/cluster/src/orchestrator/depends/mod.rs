@@ -1,7 +1,7 @@
 //! Start order: `shoal.depends-on` holds back the first task of a spec, or of a job's run, until the dependencies are met.
 //!
 //! Nothing is stored: a spec is released once it has a task. Until then the service is reconciled as the version that it
-//! runs, so lost tasks are replaced at once and never by the new version.
+//! runs, so lost tasks are replaced at once and never by the new version. Whatever drops all tasks keeps the [`released_task`].
 
 mod condition;
 mod graph;
@@ -19,6 +19,7 @@ use shoal_raft_objects::{
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Memory {
@@ -125,6 +126,19 @@ fn is_unreleased(state: &State, service: &Service) -> bool {
     }
 }
 
+/// The task that shows which spec of a service with dependencies was released last. Without it, that spec would count as new,
+/// and a failed dependency would keep it down.
+pub(crate) fn released_task<'a>(state: &'a State, service: &'a Service) -> Option<&'a Arc<Task>> {
+    if !service.spec.labels.contains_key(LABEL) || service.spec.mode.is_job() {
+        return None;
+    }
+    let rank = |task: &Task| is_wanted(task).then(|| task.spec_version == service.spec_version);
+    state
+        .tasks_of_service(&service.id)
+        .filter(|task| task.desired < TaskState::Remove)
+        .max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))
+}
+
 /// Whether a rollback, which is never held, would start a spec that was itself never released. That takes two writes
 /// before the leader has marked the first as held.
 pub fn is_previous_held(state: &State, service: &Service) -> bool {
@@ -163,6 +177,14 @@ pub(crate) fn summary(statuses: &[DependencyStatus]) -> String {
         Some(failed) => format!("dependency failed: {}: {}", failed.service, failed.reason),
         None => awaited(statuses),
     }
+}
+
+/// The name of the failed dependency that holds the service.
+pub(crate) fn failed_dependency(state: &State, service: &Service) -> Option<String> {
+    let statuses = is_held(state, service).then(|| statuses(state, service))?;
+    failure(&statuses)
+        .filter(|_| is_unreleased(state, service))
+        .map(|failed| failed.service.clone())
 }
 
 fn failure(statuses: &[DependencyStatus]) -> Option<&DependencyStatus> {
