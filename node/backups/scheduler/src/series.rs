@@ -9,7 +9,7 @@ use crate::{Scheduler, now};
 use futures_util::future::join_all;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::backup::{
-    FailureKind, Job, JobError, JobReport, Operation, PauseReason, Repository, Source, SourceKind,
+    FailureKind, GoodBackup, Job, JobError, JobReport, Operation, PauseReason, Repository, Source, SourceKind,
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same};
@@ -130,7 +130,7 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Ends the wait for a restore if the source's node has the data of `saved`.
+    /// Ends the wait for a restore if the source's node has the data of `saved`, or if there is none to restore.
     async fn continue_if_present(
         &self,
         target: &BackupTarget,
@@ -138,9 +138,11 @@ impl Scheduler {
         saved: &Source,
     ) -> Result<()> {
         let names = records::contents(&saved.subject).cloned().collect();
-        let found = self.query(source, Operation::Identify { names }).await;
+        let Some(found) = self.query(source, Operation::Identify { names }).await else {
+            return Ok(());
+        };
         let state = self.state()?.unwrap_or_default();
-        let is_continued = |found: JobReport| {
+        let is_continued = {
             let (mut saved, node) = (saved.clone(), source.subject.node_id.as_str().into());
             // A copy that a user has chosen, as after a move that the recovered state lacks, has another identity.
             for (name, own) in &found.identities {
@@ -153,13 +155,16 @@ impl Scheduler {
             }
             records::is_continued(&saved, &source.subject, &found)
         };
+        let is_empty = |backup: &GoodBackup| records::needs_no_restore(source, backup, &found);
         // The catalog can be older than the last snapshot.
-        if found.is_some_and(is_continued)
+        if (is_continued || saved.last.as_ref().is_some_and(is_empty))
             && let Ok((all, _)) = self.list(target, source).await
         {
             let latest = retention::choose(source, target, &all, "").ok();
-            let record = |stored: &mut Source| records::restored(stored, &JobReport::default(), latest);
-            self.update(source, is_same, record).await?;
+            if is_continued || latest.is_some_and(|latest| is_empty(&records::backup_of(latest))) {
+                let record = |stored: &mut Source| records::restored(stored, &JobReport::default(), latest);
+                self.update(source, is_same, record).await?;
+            }
         }
         Ok(())
     }

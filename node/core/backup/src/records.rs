@@ -6,8 +6,8 @@ use crate::wanted::Wanted;
 use crate::{history, retention};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    DUMP_ITEM, FILES_TAG, Failure, FailureKind, GoodBackup, JobError, JobReport, Source, SourceKind,
-    StoredSnapshot, Subject, UnsavedPath,
+    DUMP_ITEM, FILES_TAG, Failure, FailureKind, GoodBackup, JobError, JobReport, SavedSize, Source,
+    SourceKind, StoredSnapshot, Subject, UnsavedPath,
 };
 use shoal_raft_objects::BackupSource;
 use std::cmp::Reverse;
@@ -219,6 +219,24 @@ pub fn is_continued(saved: &Source, present: &Subject, found: &JobReport) -> boo
         && contents(old).all(|name| !is_known(name) || is_current(name) || is_successor(name))
 }
 
+/// Whether `backup` has no files of the volume, so that a new volume supersedes nothing. A dump may hold the data instead.
+pub fn was_empty(subject: &Subject, backup: &GoodBackup, volume: &str) -> bool {
+    !(subject.dump || subject.adds_dump || backup.sizes.contains_key(DUMP_ITEM) || volume.starts_with('/'))
+        && backup.sizes.get(volume).is_some_and(|size| size.files == 0)
+}
+
+/// Whether `backup` has only empty volumes, and the source's node has `found` others in their place. A replica does not wait
+/// for an unused volume of its image.
+pub fn needs_no_restore(source: &Source, backup: &GoodBackup, found: &JobReport) -> bool {
+    let is_replaced =
+        |name: &String| was_empty(&source.subject, backup, name) && found.identities.contains_key(name);
+    source.active
+        && !backup.sizes.is_empty()
+        && contents(&source.subject)
+            .chain(backup.sizes.keys())
+            .all(is_replaced)
+}
+
 /// The names of the volumes and host paths.
 pub fn contents(subject: &Subject) -> impl Iterator<Item = &String> {
     subject.volumes.iter().chain(&subject.folders)
@@ -294,11 +312,16 @@ pub fn former_holder<'a>(all: &'a [Source], volumes: &[String]) -> Option<&'a So
 
 pub fn backup_of(snapshot: &StoredSnapshot) -> GoodBackup {
     let count = |tag: &String| tag.strip_prefix(FILES_TAG)?.parse::<u64>().ok();
+    let files = snapshot.tags.iter().find_map(count).unwrap_or(0);
+    // The sizes of its parts are known only if its one file is the manifest.
+    let is_empty = files == 1 && !snapshot.dump && snapshot.folders().is_empty();
+    let empty = snapshot.volumes.iter().filter(|_| is_empty);
     GoodBackup {
         snapshot: snapshot.id.clone(),
         time: snapshot.time,
         bytes: snapshot.bytes,
-        files: snapshot.tags.iter().find_map(count).unwrap_or(0),
+        files,
+        sizes: empty.map(|name| (name.clone(), SavedSize::default())).collect(),
         added_bytes: snapshot.added_bytes,
         ..GoodBackup::default()
     }

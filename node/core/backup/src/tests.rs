@@ -310,6 +310,53 @@ fn a_new_host_supersedes_no_backup_that_it_cannot_verify() {
     assert!(accepts(&known, 5), "the node compares the identity");
 }
 
+/// Its last snapshot has `files` files, with the manifest or the dump.
+fn with_files(files: u64, dump: bool) -> Source {
+    let last = StoredSnapshot {
+        tags: vec![format!("{FILES_TAG}{files}")],
+        dump,
+        ..snapshot(5)
+    };
+    Source {
+        last: Some(records::backup_of(&last)),
+        identities: [("a".into(), "id".into())].into(),
+        ..source(None)
+    }
+}
+
+#[test]
+fn only_a_volume_without_saved_files_may_be_replaced() {
+    let files = wanted("n", &["db shoal.backup=t a"]).remove(0);
+    let is_guarded = |wanted: &Wanted, source: &Source| wanted.job(source).unwrap().volumes["a"].is_some();
+    let empty = with_files(1, false);
+    assert!(!is_guarded(&files, &empty));
+    assert!(is_guarded(&files, &with_files(2, false)));
+    assert!(is_guarded(&files, &with_files(0, false)), "the count is unknown");
+    assert!(is_guarded(&files, &with_files(1, true)), "it is a dump");
+    assert!(is_guarded(&files, &records::recovered(empty.clone())));
+    let mut dumped = files.clone();
+    dumped.subject.adds_dump = true;
+    assert!(is_guarded(&dumped, &empty));
+}
+
+#[test]
+fn a_replaced_empty_volume_needs_no_restore() {
+    let is_done = |source: &Source, found: &JobReport| {
+        records::needs_no_restore(source, source.last.as_ref().unwrap(), found)
+    };
+    let found = JobReport {
+        identities: [("a".into(), Default::default())].into(),
+        ..Default::default()
+    };
+    let mut empty = with_files(1, false);
+    assert!(is_done(&empty, &found));
+    assert!(!is_done(&empty, &JobReport::default()), "the node lacks it");
+    assert!(!is_done(&with_files(2, false), &found));
+    assert!(!is_done(&with_files(1, true), &found));
+    empty.subject.volumes.push("b".into());
+    assert!(!is_done(&empty, &found), "nothing is known of b");
+}
+
 #[test]
 fn a_restore_follows_renames_and_includes_projects_that_are_down() {
     let of = |name: &str, volume: &str, day: i64| Source {

@@ -1,6 +1,6 @@
 //! One backup that a label or a default target asks for. It is derived again for each job, and never stored.
 
-use crate::records::contents;
+use crate::records::{contents, was_empty};
 use crate::sets::{Owner, Set, below, describe};
 use crate::target::CLUSTER;
 use shoal_api_types::backup::{
@@ -178,9 +178,12 @@ impl Wanted {
             }
             (None, _) => None,
         };
+        // The target may have later snapshots than a source that awaits its restore knows of.
+        let last = source.last.as_ref().filter(|_| !source.awaits_restore);
         let previous = |name: &String| {
             let id = source.identities.get(name)?.clone();
-            Some(VolumeIdentity { id, filled: false })
+            let is_empty = last.is_some_and(|last| was_empty(&self.subject, last, name));
+            (!is_empty).then_some(VolumeIdentity { id, filled: false })
         };
         let in_snapshot = |location: &String| {
             let inside = |top: &String| Some(format!("{}/{}", snapshot_entry(top), below(location, top)?));
