@@ -2,7 +2,7 @@
 
 use crate::mesh::*;
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::eventually;
+use shoal_tests_harness::{Provider, World, eventually, run_ok};
 use std::collections::BTreeSet;
 
 #[test]
@@ -28,4 +28,39 @@ fn a_node_reaches_its_own_tasks_by_way_of_another_node() {
             "question {n} was not answered"
         );
     }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_node_and_its_containers_reach_their_task_at_another_public_address() {
+    let mut cluster = Cluster::form_in(World::on(Provider::Hetzner), 1, 1, |_| {});
+    let visitor = cluster.world.outsider();
+    let (asking, asked) = (&cluster.hosts[0], &cluster.hosts[1]);
+    for (host, address) in [(asking, "2001:db8::1/64"), (asked, "2001:db8::2/64")] {
+        run_ok(
+            host.command("ip")
+                .args(["address", "add", address, "dev", "eth0", "nodad"]),
+        );
+    }
+    servers(
+        &cluster,
+        "web",
+        1,
+        &["--publish=80:80", "--constraint=node.role==manager"],
+    );
+    for (client, address, seen_as) in [
+        (&visitor, asked.public_address.as_str(), visitor.address.as_str()),
+        (
+            asking,
+            asked.public_address.as_str(),
+            asking.public_address.as_str(),
+        ),
+        (asking, "[2001:db8::2]", "2001:db8::1"),
+    ] {
+        let what = format!("{} is served at {address}", client.name);
+        let reply = eventually(&what, LIMIT, || ask(client, address, 80));
+        assert_eq!(reply.trim_start_matches('[').split(' ').next(), Some(seen_as));
+    }
+    let reply = exec(asking, "web", &get(&asked.public_address, "cgi-bin/who")).unwrap_or_default();
+    assert!(reply.contains(&asking.public_address), "the task got {reply:?}");
 }

@@ -2,10 +2,12 @@
 
 use std::net::IpAddr;
 
+use super::matches::{IP_SOURCE, IP_TARGET, IP6_SOURCE, IP6_TARGET};
 use super::*;
 
 const DATA_VERDICT: u16 = 2;
 const VERDICT_CODE: u16 = 1;
+const SOURCE_REGISTER: u16 = 5;
 const CT_ZONE: u32 = 17;
 const ARPHRD_ETHER: u16 = 1;
 const SOURCE_NAT: u32 = 0;
@@ -70,7 +72,6 @@ impl Expressions {
 
     /// Sets the frame's destination. It is compared first, because a write may copy the packet.
     pub fn readdress_frame(self, mac: [u8; 6]) -> Self {
-        const SOURCE_REGISTER: u16 = 5;
         self.payload(BASE_LINK, 0, 6, REGISTER)
             .compare(NOT_EQUAL, &mac)
             .load(REGISTER, &mac)
@@ -82,9 +83,61 @@ impl Expressions {
             })
     }
 
+    /// Changes this packet alone: unlike NAT, it leaves the connection as it is.
+    pub fn set_source(self, address: IpAddr) -> Self {
+        self.load(REGISTER, &octets(address))
+            .write_address(IP_SOURCE, IP6_SOURCE, address.is_ipv6())
+    }
+
+    /// Like [`Self::set_source`].
+    pub fn set_target(self, address: IpAddr) -> Self {
+        self.load(REGISTER, &octets(address))
+            .write_address(IP_TARGET, IP6_TARGET, address.is_ipv6())
+    }
+
+    /// Sets a request's source to the client of its connection.
+    pub fn restore_source(self, v6: bool) -> Self {
+        self.client(v6).write_address(IP_SOURCE, IP6_SOURCE, v6)
+    }
+
+    /// Sets a reply's target to the client of its connection.
+    pub fn restore_target(self, v6: bool) -> Self {
+        self.client(v6).write_address(IP_TARGET, IP6_TARGET, v6)
+    }
+
+    fn client(self, v6: bool) -> Self {
+        const CT_SOURCE: u32 = 19;
+        const CT_SOURCE6: u32 = 21;
+        self.add("ct", |data| {
+            data.put_u32_be(1, REGISTER)
+                .put_u32_be(2, if v6 { CT_SOURCE6 } else { CT_SOURCE })
+                .put_u8(3, Direction::Original as u8);
+        })
+    }
+
+    /// Writes the register into the IP header, and updates the checksums.
+    fn write_address(self, offset: u32, offset6: u32, v6: bool) -> Self {
+        const INTERNET_CHECKSUM: u32 = 1;
+        const IP_CHECKSUM: u32 = 10;
+        const IN_PSEUDO_HEADER: u32 = 1;
+        let (offset, length, checksum, checksum_offset) = match v6 {
+            true => (offset6, 16, 0, 0),
+            false => (offset, 4, INTERNET_CHECKSUM, IP_CHECKSUM),
+        };
+        self.add("payload", |data| {
+            data.put_u32_be(SOURCE_REGISTER, REGISTER)
+                .put_u32_be(2, BASE_NETWORK)
+                .put_u32_be(3, offset)
+                .put_u32_be(4, length)
+                .put_u32_be(6, checksum)
+                .put_u32_be(7, checksum_offset)
+                .put_u32_be(8, IN_PSEUDO_HEADER);
+        })
+    }
+
     /// Adds the IPv4 source to a dynamic set, or restarts its timeout.
     pub fn record_source(self, set: &str, with_port: bool) -> Self {
-        let address = self.payload(BASE_NETWORK, super::matches::IP_SOURCE, 4, PART_0);
+        let address = self.payload(BASE_NETWORK, IP_SOURCE, 4, PART_0);
         let key = match with_port {
             true => address.payload(BASE_TRANSPORT, 0, 2, PART_1),
             false => address,

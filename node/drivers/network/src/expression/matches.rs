@@ -8,9 +8,9 @@ use super::*;
 const PROTOCOL_ICMP: u8 = 1;
 const PROTOCOL_ICMP6: u8 = 58;
 pub(super) const IP_SOURCE: u32 = 12;
-const IP_TARGET: u32 = 16;
-const IP6_SOURCE: u32 = 8;
-const IP6_TARGET: u32 = 24;
+pub(super) const IP_TARGET: u32 = 16;
+pub(super) const IP6_SOURCE: u32 = 8;
+pub(super) const IP6_TARGET: u32 = 24;
 const CT_STATE: u32 = 0;
 const CT_DIRECTION: u32 = 1;
 const CT_STATUS: u32 = 2;
@@ -18,6 +18,8 @@ const STATE_ESTABLISHED: u32 = 2;
 const STATE_RELATED: u32 = 4;
 const STATUS_DNAT: u32 = 0x20;
 const INTERFACE_BYTES: usize = 16;
+const ADDRESS_TYPE: u32 = 3;
+const LOCAL: u32 = libc::RTN_LOCAL as u32;
 
 /// What a connection's direction is: that of its first packet, or the other.
 #[derive(Clone, Copy, Debug)]
@@ -228,6 +230,13 @@ impl Expressions {
             })
     }
 
+    /// The packet's source is an address of the host.
+    pub fn source_local(self) -> Self {
+        const OF_SOURCE: u32 = 1;
+        self.fib(ADDRESS_TYPE, OF_SOURCE)
+            .compare(EQUAL, &LOCAL.to_ne_bytes())
+    }
+
     /// The packet is for the host itself.
     pub fn target_local(self) -> Self {
         self.target_kind(EQUAL)
@@ -239,18 +248,18 @@ impl Expressions {
     }
 
     fn target_kind(self, operator: u32) -> Self {
-        const ADDRESS_TYPE: u32 = 3;
-        const LOCAL: u32 = libc::RTN_LOCAL as u32;
         self.fib_of_target(ADDRESS_TYPE)
             .compare(operator, &LOCAL.to_ne_bytes())
     }
 
     fn fib_of_target(self, what: u32) -> Self {
         const OF_TARGET: u32 = 2;
+        self.fib(what, OF_TARGET)
+    }
+
+    fn fib(self, what: u32, of: u32) -> Self {
         self.add("fib", |data| {
-            data.put_u32_be(1, REGISTER)
-                .put_u32_be(2, what)
-                .put_u32_be(3, OF_TARGET);
+            data.put_u32_be(1, REGISTER).put_u32_be(2, what).put_u32_be(3, of);
         })
     }
 
@@ -260,6 +269,13 @@ impl Expressions {
 
     pub fn connection_marked(self, mark: u32) -> Self {
         self.ct(CT_MARK).compare(EQUAL, &mark.to_ne_bytes())
+    }
+
+    /// Compares the two most significant bytes of the connection's mark.
+    pub fn connection_mark_begins(self, [first, second]: [u8; 2]) -> Self {
+        self.ct(CT_MARK)
+            .mask(&0xffff_0000_u32.to_ne_bytes())
+            .compare(EQUAL, &u32::from_be_bytes([first, second, 0, 0]).to_ne_bytes())
     }
 
     /// Reads only the frame's bytes, because a packet socket chooses its metadata. The prefix must be of whole bytes.

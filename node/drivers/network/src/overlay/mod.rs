@@ -12,6 +12,7 @@ mod change;
 mod data_path;
 mod echo;
 mod follow;
+mod hairpin;
 mod host_probe;
 mod inside;
 mod interface;

@@ -20,7 +20,7 @@ const POSTROUTING: u32 = 4;
 /// Before the host's own table sends published ports of containers on.
 pub(crate) const BEFORE_DNAT: i32 = -101;
 const BEFORE_FILTER: i32 = -10;
-const RAW: i32 = -300;
+pub(super) const RAW: i32 = -300;
 pub(crate) const MANGLE: i32 = -150;
 const SOURCE_NAT: i32 = 100;
 /// Before connections are looked at, and before everybody's filters.
@@ -164,7 +164,7 @@ pub(super) fn ingress(
     if *crate::wsl::MAY_BE_MIRRORED {
         arriving.insert(0, new().source_loopback().verdict(Verdict::Accept).finish());
     }
-    let chains = vec![
+    let mut chains = vec![
         // A client may have two connections from one port, to two nodes, that lead to one task: for the task they would be
         // one. Connections are told apart by the node that they came in by, and the second one gets another port.
         Chain::new(
@@ -246,7 +246,7 @@ pub(super) fn ingress(
             vec![
                 new().leaves_by(bridge).source_loopback().masquerade().finish(),
                 // A node that asks here and has the task itself would get its own address back from outside, which no
-                // kernel takes.
+                // kernel takes. Nodes of 0.4.0 and those in a user namespace lack the rules of `hairpin`.
                 new()
                     .leaves_by(bridge)
                     .source_and_next_in_set(OWN_TASKS)
@@ -255,6 +255,10 @@ pub(super) fn ingress(
             ],
         ),
     ];
+    // Recent kernels let no user namespace rewrite packets.
+    if !shoal_node_os::userns::is_inside() {
+        chains.extend(super::hairpin::chains(bridge, families));
+    }
     Ruleset { sets, chains }
 }
 
