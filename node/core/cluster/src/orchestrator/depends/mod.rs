@@ -132,7 +132,7 @@ pub(crate) fn released_task<'a>(state: &'a State, service: &'a Service) -> Optio
     if !service.spec.labels.contains_key(LABEL) || service.spec.mode.is_job() {
         return None;
     }
-    let rank = |task: &Task| is_wanted(task).then(|| task.spec_version == service.spec_version);
+    let rank = |task: &Task| is_wanted(task).then_some(task.spec_version == service.spec_version);
     state
         .tasks_of_service(&service.id)
         .filter(|task| task.desired < TaskState::Remove)
