@@ -116,7 +116,8 @@ fn update(source: &mut Source, wanted: &Wanted, now: Timestamp) {
         history::mark_changed(source);
     }
     let has_first_data = source.last.is_none() && old.node_id != wanted.subject.node_id;
-    if !source.active || has_first_data || old.schedule != wanted.subject.schedule {
+    let has_gained = never_saved(source).any(|name| contents(&old).all(|known| known != name));
+    if !source.active || has_first_data || has_gained || old.schedule != wanted.subject.schedule {
         source.since = now;
     }
     if wanted.lacks_data && source.last.is_some() {
@@ -240,6 +241,17 @@ pub fn needs_no_restore(source: &Source, backup: &GoodBackup, found: &JobReport)
 /// The names of the volumes and host paths.
 pub fn contents(subject: &Subject) -> impl Iterator<Item = &String> {
     subject.volumes.iter().chain(&subject.folders)
+}
+
+/// The volumes and host paths that a source has gained since its last backup here. A dump does not depend on them.
+pub(crate) fn never_saved(source: &Source) -> impl Iterator<Item = &String> {
+    let lacks = move |name: &&String| match &source.last {
+        Some(_) if source.awaits_restore || source.subject.dump => false,
+        Some(last) if last.sizes.is_empty() => !source.identities.contains_key(*name),
+        Some(last) => !last.sizes.contains_key(*name),
+        None => false,
+    };
+    contents(&source.subject).filter(lacks)
 }
 
 pub fn is_same(a: &Source, b: &Source) -> bool {

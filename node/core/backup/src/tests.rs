@@ -180,6 +180,22 @@ fn backups_are_due_soon_then_on_schedule_and_after_failures() {
 }
 
 #[test]
+fn a_new_volume_is_backed_up_soon_and_once() {
+    let mut saved = source(Some(30));
+    saved.identities.insert("a".into(), "1".into());
+    let mut all = vec![BackupSource::from(saved)];
+    let deploy = |all: &mut Vec<BackupSource>, line: &str, now: i64| {
+        records::reconcile(all, &wanted("n", &[line]), &records::Nodes::default(), at(now));
+        timing::next(&all[0].source, at(now)).map(|next| next.seconds - START)
+    };
+    assert_eq!(deploy(&mut all, "db shoal.backup=t a", 100), Some(3 * HOUR));
+    assert_eq!(deploy(&mut all, "db shoal.backup=t b", 200), Some(230));
+    assert_eq!(deploy(&mut all, "db shoal.backup=t b", 210), Some(230));
+    all[0].source.last = Some(records::backup_of(&snapshot(230)));
+    assert_eq!(deploy(&mut all, "db shoal.backup=t b", 300), Some(3 * HOUR));
+}
+
+#[test]
 fn the_state_follows_a_first_backup_at_once_and_others_later() {
     for (last, due) in [(None, 61), (Some(5), 611)] {
         let state = Source {

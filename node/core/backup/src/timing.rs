@@ -1,5 +1,6 @@
 //! When a source is due. Only stored results count, so a new leader repeats an interrupted backup and runs a missed one once.
 
+use crate::records::never_saved;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{GoodBackup, Source, SourceKind, SourceStatus};
 use shoal_node_core_schedule::cron::{self, Schedule};
@@ -76,10 +77,13 @@ fn due(source: &Source, schedule: &Schedule<'_>, now: Timestamp) -> Option<i64> 
         return after(schedule, source.since, FIRST_DELAY, now);
     };
     let scheduled = after(schedule, last.time, i64::MAX, now)?;
-    match source.subject.kind == SourceKind::Cluster && source.since > last.time {
-        true => Some(scheduled.min(source.since.seconds.saturating_add(1))),
-        false => Some(scheduled),
-    }
+    let delay = match source.subject.kind {
+        _ if source.since <= last.time => return Some(scheduled),
+        SourceKind::Cluster => 1,
+        _ if never_saved(source).next().is_some() => FIRST_DELAY,
+        _ => return Some(scheduled),
+    };
+    Some(scheduled.min(source.since.seconds.saturating_add(delay)))
 }
 
 /// The first scheduled time after `time`, but at most `delay_max` later. `None` if the schedule is off.
