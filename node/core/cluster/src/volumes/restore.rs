@@ -2,7 +2,7 @@
 
 use super::placement::is_ruled_out;
 use super::records::{self, changed};
-use super::{Replica, is_system_path, pins, prototypes};
+use super::{Replica, is_system_path, pins, prototype, prototypes};
 use crate::replacement::version;
 use crate::task::{is_lost, is_on_lost_node, occupies};
 use shoal_api_types::backup::Subject;
@@ -343,7 +343,7 @@ fn is_live(copy: &Volume) -> bool {
     matches!(copy.state, CopyState::Current | CopyState::Reserved)
 }
 
-/// The data of existing services that was on a removed node, each with its last user.
+/// The data of existing services that was on a removed node and is still mounted, each with its last user.
 pub fn lost(state: &State) -> impl Iterator<Item = (&Volume, &VolumeUser)> {
     let gone = state
         .volumes()
@@ -351,4 +351,25 @@ pub fn lost(state: &State) -> impl Iterator<Item = (&Volume, &VolumeUser)> {
         .filter(|copy| copy.state == CopyState::Current && state.node(&copy.node).is_none());
     gone.filter_map(|copy| Some((&**copy, copy.last_user.as_ref()?)))
         .filter(|(_, user)| state.service_named(&user.service).is_some())
+        .filter(|(copy, user)| is_mounted(state, &copy.name, user.slot))
+}
+
+/// Whether a service's replica in `slot` may use the volume or path. A name that depends on the node counts as any name.
+fn is_mounted(state: &State, name: &str, slot: u64) -> bool {
+    let overlaps = |own: &str| Path::new(own).starts_with(name) || Path::new(name).starts_with(own);
+    let mounts = |task: &Task| {
+        let names = super::names_and_paths(state, task);
+        names.iter().any(|own| own.fixed().is_none_or(overlaps))
+    };
+    state.services().iter().any(|service| {
+        let mut task = prototype(state, &service.spec, slot);
+        if mounts(&task) {
+            return true;
+        }
+        let Some(own) = version::after_stop(state, service, &task) else {
+            return false;
+        };
+        task.spec = own.spec.task_template.into();
+        mounts(&task)
+    })
 }
