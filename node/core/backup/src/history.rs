@@ -234,7 +234,10 @@ pub(crate) fn dump_size(source: &Source) -> Option<SavedSize> {
 }
 
 fn has_shrunk(old: &GoodBackup, new: &GoodBackup) -> bool {
-    pairs(old, new).any(|(_, old, new)| is_lost(old, new))
+    // A dump that takes the place of files is smaller, and is one file.
+    let has_files = |backup: &GoodBackup| backup.sizes.keys().any(|name| name != DUMP_ITEM);
+    let is_replaced = has_files(old) && !has_files(new) && new.sizes.contains_key(DUMP_ITEM);
+    pairs(old, new).any(|(part, old, new)| (part.is_some() || !is_replaced) && is_lost(old, new))
 }
 
 fn is_lost(old: SavedSize, new: SavedSize) -> bool {

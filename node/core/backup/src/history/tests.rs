@@ -260,3 +260,20 @@ fn a_failing_dump_expires_no_dump_and_is_no_loss_of_data() {
     assert!(series.source.failure.is_none() && loss(&series.source).is_some());
     assert_eq!(series.days(), [2, 3, 6, 7, 8]);
 }
+
+#[test]
+fn a_dump_in_the_place_of_files_is_compared_only_with_a_dump() {
+    let backup = |parts: &[(&str, u64)]| {
+        let size = |&(name, bytes): &(&str, u64)| (name.to_owned(), SavedSize { bytes, files: 1 });
+        GoodBackup {
+            bytes: parts.iter().map(|part| part.1).sum(),
+            sizes: parts.iter().map(size).collect(),
+            ..GoodBackup::default()
+        }
+    };
+    let (files, dump) = (("db", 1 << 30), (DUMP_ITEM, 1 << 20));
+    assert!(!has_shrunk(&backup(&[files]), &backup(&[dump])));
+    assert!(!has_shrunk(&backup(&[files, dump]), &backup(&[dump])));
+    assert!(has_shrunk(&backup(&[files, dump]), &backup(&[(DUMP_ITEM, 9)])));
+    assert!(has_shrunk(&backup(&[files]), &backup(&[("other", 9)])));
+}
