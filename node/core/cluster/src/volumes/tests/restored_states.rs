@@ -142,3 +142,20 @@ fn an_activation_that_has_ended_is_not_repeated() {
     let record = world.state.standby(&saved.id).expect("a record");
     assert_eq!((record.phase, record.epoch), (Phase::Copying, 1));
 }
+
+#[test]
+fn a_volume_that_its_service_has_left_is_not_lost() {
+    let mut world = World::new();
+    world.find("old", &["n1"]);
+    world.find("kept", &["n1"]);
+    world.deploy(spec("db", STRICT, "old kept", 1));
+    world.deploy(spec("db", STRICT, "kept", 1));
+    assert_eq!(world.places("db"), "n1");
+    world.write(vec![Write::Delete {
+        kind: shoal_raft_objects::Kind::Node,
+        id: "n1".into(),
+        touched: None,
+    }]);
+    let lost = crate::volumes::restore::lost(&world.state).map(|(copy, _)| copy.name.as_str());
+    assert_eq!(Vec::from_iter(lost), ["kept"]);
+}
