@@ -135,6 +135,9 @@ pub async fn finish(s: &Session, status: MoveStatus) -> Result<()> {
     } = &ended;
     match ended.phase {
         MovePhase::Done => println!("{replica}: {}", describe(&ended)),
+        MovePhase::Cleaning if !awaits_only_source(&ended) => bail!(
+            "{replica} was moved to {target}, but may no longer run there: {error}. The original volumes on {source} are kept; see `shoal status`"
+        ),
         MovePhase::Cleaning => {
             eprintln!("WARNING: {replica} has moved; its volumes on {source} will be deleted later: {error}")
         }
@@ -144,6 +147,11 @@ pub async fn finish(s: &Session, status: MoveStatus) -> Result<()> {
         _ => bail!("could not move {replica} from {source} to {target}: {error}"),
     }
     Ok(())
+}
+
+/// Each attempt to clean up asks the source only after the target has confirmed that it has the live data.
+fn awaits_only_source(status: &MoveStatus) -> bool {
+    status.error.starts_with(&format!("node {}:", status.source))
 }
 
 /// Returns the last status: the move is over, or stalled in a phase that has no timeout.
@@ -250,5 +258,23 @@ impl Screen {
 impl Drop for Screen {
     fn drop(&mut self) {
         self.close_line();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stalled_cleanup_succeeds_only_if_the_source_is_at_fault() {
+        for (error, expected) in [("node n1: it is down", true), ("node n10: it is down", false)] {
+            let status = MoveStatus {
+                source: "n1".into(),
+                target: "n10".into(),
+                error: error.into(),
+                ..MoveStatus::default()
+            };
+            assert_eq!(awaits_only_source(&status), expected, "{error}");
+        }
     }
 }
