@@ -5,6 +5,7 @@ use super::{
     choice, has_failed, is_lost, labels, members, node_name, predecessors, refusal, tasks, whole_copy,
 };
 use crate::data::{DataSet, sets_of};
+use shoal_api_types::Timestamp;
 use shoal_api_types::durations;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::BACKUP;
@@ -195,6 +196,28 @@ pub(super) fn exists(state: &State, kept: &KeptVolume) -> bool {
     nodes.any(|node| node.display_name() == kept.node && node.holds_volume(&kept.name, VolumeStorage::Local))
 }
 
+fn last_backup(state: &State, service: &str, slot: u64) -> Option<Timestamp> {
+    let sources = state.backup_sources().iter().map(|record| &record.source);
+    sources
+        .filter(|source| {
+            source.subject.slot == slot && source.subject.members.iter().any(|name| name == service)
+        })
+        .filter_map(|source| Some(source.last.as_ref()?.time))
+        .max()
+}
+
+/// Whether a backup has writes that the whole copy lacks: it is later, or the copy is of reverted data.
+pub(super) fn lacks_saved_writes(state: &State, record: &Standby) -> bool {
+    let point = whole_copy(record).and_then(|copy| copy.point.as_ref());
+    let members = record.members.iter();
+    let saved = members
+        .filter_map(|(name, slot)| last_backup(state, name, *slot))
+        .max();
+    let is_older =
+        point.is_some_and(|point| saved > Some(Timestamp::from_unix_nanos(point.taken_at.0.into())));
+    super::is_copy_behind_backup(state, record) || (is_older && !refusal::has_all_writes(state, record))
+}
+
 /// What a promotion waits for, or why there is none although the owner has failed.
 fn progress(state: &State, record: &Standby) -> Option<String> {
     let (owner, is_lost) = (node_name(state, &record.owner), is_lost(state, &record.owner));
@@ -220,7 +243,7 @@ fn progress(state: &State, record: &Standby) -> Option<String> {
         Phase::Copying if has_failed(state, record) => {
             let extent = if super::is_copy_replaced(record) {
                 ", which is from before the last restore or reset"
-            } else if super::is_copy_behind_backup(state, record) {
+            } else if lacks_saved_writes(state, record) {
                 ", which lacks writes that the newest backup has"
             } else if refusal::has_all_writes(state, record) {
                 ", which has all writes"
@@ -313,11 +336,7 @@ pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
         .filter_map(|record| progress(state, record))
         .take(1)
         .collect();
-    let sources = state.backup_sources().iter().map(|record| &record.source);
-    let saved = sources
-        .filter(|source| source.subject.members.contains(name) && source.subject.slot == task.slot)
-        .filter_map(|source| Some(source.last.as_ref()?.time))
-        .max();
+    let saved = last_backup(state, name, task.slot);
     let former = own().find_map(|record| predecessors::effect(state, record, saved));
     // A promotion ends a move, but a restore waits for it.
     if let Some(way) = crate::moves::advice(state, task) {
