@@ -7,7 +7,7 @@ use shoal_api_types::labels::allows_partial;
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
 use shoal_api_types::swarm::{StandbyProblemKind as Kind, StandbyStatus};
 use shoal_node_core_cluster::standby::layout;
-use shoal_raft_objects::Time;
+use shoal_raft_objects::{ConditionKind, Time};
 use shoal_raft_store::State;
 
 const SECOND: i64 = 1_000_000_000;
@@ -61,7 +61,7 @@ pub(crate) fn problems(state: &State, status: &StandbyStatus, wall: Time) -> Vec
     let topics = [
         (
             if is_refusal { "refusal" } else { "copy" }.to_owned(),
-            copy(status),
+            copy(state, status),
         ),
         (
             format!(
@@ -79,7 +79,7 @@ pub(crate) fn problems(state: &State, status: &StandbyStatus, wall: Time) -> Vec
         .collect()
 }
 
-fn copy(status: &StandbyStatus) -> Option<Problem> {
+fn copy(state: &State, status: &StandbyStatus) -> Option<Problem> {
     // The copy of a removed service is kept, but nothing depends on it.
     if status.service_id.is_empty() {
         return None;
@@ -131,7 +131,11 @@ fn copy(status: &StandbyStatus) -> Option<Problem> {
             human(age / SECOND).to_lowercase()
         )
     });
-    let hint = hint(status, [FAILOVER_REFUSED.0, FAILOVER_NEEDED.0].contains(&code.0));
+    let hint = hint(
+        state,
+        status,
+        [FAILOVER_REFUSED.0, FAILOVER_NEEDED.0].contains(&code.0),
+    );
     let code = if is_stale { code.error_if(true) } else { code };
     Some(Problem {
         detail: status
@@ -144,8 +148,15 @@ fn copy(status: &StandbyStatus) -> Option<Problem> {
     })
 }
 
-fn hint(status: &StandbyStatus, needs_failover: bool) -> String {
+fn hint(state: &State, status: &StandbyStatus, needs_failover: bool) -> String {
     let promote = format!("shoal service promote {}", status.replica);
+    let mut nodes = state.nodes().iter();
+    let is_standby_full = nodes
+        .any(|node| node.display_name() == status.standby && node.has_condition(ConditionKind::DiskFull));
+    let promote = match is_standby_full {
+        true => format!("free some space on {} first, then {promote}", status.standby),
+        false => promote,
+    };
     match &status.problem {
         // The message names the command only if a promotion is possible.
         Some(problem) if needs_failover && problem.message.contains("shoal service promote") => promote,

@@ -12,7 +12,9 @@ use shoal_api_types::labels::BACKUP;
 use shoal_api_types::swarm::StandbyProblemKind::{self, *};
 use shoal_api_types::swarm::{KeptVolume, StandbyPoint, StandbyProblem, StandbyState, StandbyStatus};
 use shoal_raft_objects::standby::{Fence, Phase, Settings};
-use shoal_raft_objects::{Now, Service, ServiceId, Standby, Task, TaskState, VolumeStorage};
+use shoal_raft_objects::{
+    ConditionKind, NodeId, Now, Service, ServiceId, Standby, Task, TaskState, VolumeStorage,
+};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -250,8 +252,12 @@ fn progress(state: &State, record: &Standby) -> Option<String> {
             } else {
                 ""
             };
+            let first = match whole_copy(record).is_some_and(|copy| is_full(state, &copy.node)) {
+                true => format!("once you have freed some space on {standby}, "),
+                false => String::new(),
+            };
             let command = format!(
-                "`shoal service promote {}` switches to the standby copy on {standby}{extent}",
+                "{first}`shoal service promote {}` switches to the standby copy on {standby}{extent}",
                 record.name
             );
             match (
@@ -364,12 +370,21 @@ pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
 pub(crate) fn way_out(state: &State, task: &Task) -> Option<String> {
     let mut records = super::owned_by(state, &task.node_id);
     let record = records.find(|record| record.phase == Phase::Copying && tasks::is_member(record, task))?;
-    let copy = record.copy.as_ref().filter(|copy| !is_lost(state, &copy.node))?;
+    let copy = record
+        .copy
+        .as_ref()
+        .filter(|copy| !is_lost(state, &copy.node) && !is_full(state, &copy.node))?;
     Some(format!(
         "move the replica to {} by `shoal service promote {}`",
         node_name(state, &copy.node),
         record.name
     ))
+}
+
+fn is_full(state: &State, node: &NodeId) -> bool {
+    state
+        .node(node)
+        .is_some_and(|node| node.has_condition(ConditionKind::DiskFull))
 }
 
 fn problem(kind: StandbyProblemKind, message: String) -> Option<StandbyProblem> {
