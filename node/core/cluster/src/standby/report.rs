@@ -7,10 +7,13 @@ use shoal_api_types::swarm::{KeptVolume, StandbyProblem};
 use shoal_raft_objects::standby::{Phase, Point};
 use shoal_raft_objects::{CopyState, Duty, NodeId, Now, Standby, StandbyReport, Write};
 use shoal_raft_store::State;
+use std::time::Duration;
 
 /// Limits on what a node can put into the log: the characters of a text, and the entries of a list.
 const TEXT_MAX: usize = 1_000;
 const LIST_MAX: usize = 32;
+/// A smaller correction of a copy's age is not worth an entry in the log.
+const AGE_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// Returns no writes if the report has no news, or concerns an order that `node` does not have in `state`. Only an
 /// order of a later epoch counts without one.
@@ -122,8 +125,16 @@ fn store_point(state: &State, record: &mut Standby, report: &StandbyReport, now:
         Phase::Copying if point.is_none() && copy.problem.is_some() => return,
         _ => {}
     }
-    if is_new || copy.taken.is_some() != report.age.is_some() {
-        (copy.taken, copy.lag) = (report.age.map(|age| now.clock.before(age)), None);
+    let taken = report.age.map(|age| now.clock.before(age));
+    if is_new || copy.taken.is_some() != taken.is_some() {
+        (copy.taken, copy.lag) = (taken, None);
+    } else if copy
+        .taken
+        .zip(taken)
+        .is_some_and(|(stored, reported)| stored.since(reported) > AGE_TOLERANCE)
+    {
+        // The swarm's clock stands still without a leader. A delayed report can only understate the age.
+        copy.taken = taken;
     }
     if is_new {
         copy.point = point;
