@@ -101,7 +101,10 @@ impl Backups {
                 ),
                 (
                     "retention",
-                    source.retention_failure.as_ref().map(failed_retention),
+                    source
+                        .retention_failure
+                        .as_ref()
+                        .map(|failure| failed_retention(source, failure)),
                 ),
                 ("size", crate::history::shrunk(source)),
                 ("partial", unsaved(source).or_else(|| partial(source))),
@@ -242,6 +245,7 @@ fn last_run(status: &SourceStatus, now: i64) -> Option<Problem> {
             BACKUP_FAILED,
             format!("shoal data restore {name}, or to accept the new data: shoal backup run --reset {name}"),
         ),
+        FailureKind::Locked => (BACKUP_FAILED, after_lock(&run)),
         _ => (BACKUP_FAILED, run),
     };
     let last = match source.lacks_dump() {
@@ -259,17 +263,28 @@ fn failed_check(source: &Source, failure: &Failure) -> Problem {
         _ => (BACKUP_CHECK_FAILED, "check --read-all"),
     };
     let reason = format!("the check of {name} at {target} failed: {}", cause(failure.kind));
-    failed(
-        code.because(reason),
-        failure,
-        format!("shoal backup {command} {name}"),
-    )
+    let command = format!("shoal backup {command} {name}");
+    let hint = match failure.kind {
+        FailureKind::Locked => after_lock(&command),
+        _ => command,
+    };
+    failed(code.because(reason), failure, hint)
 }
 
-fn failed_retention(failure: &Failure) -> Problem {
+fn failed_retention(source: &Source, failure: &Failure) -> Problem {
     let reason = format!("old backups could not be removed: {}", cause(failure.kind));
-    let hint = "if the target refuses deletion: shoal backup target update --append-only TARGET";
-    failed(BACKUP_RETENTION_FAILED.because(reason), failure, hint.into())
+    let hint = match failure.kind {
+        FailureKind::Locked => after_lock(&format!("shoal backup run {}", source.name)),
+        _ => "if the target refuses deletion: shoal backup target update --append-only TARGET".into(),
+    };
+    failed(BACKUP_RETENTION_FAILED.because(reason), failure, hint)
+}
+
+/// Each job removes the locks that have expired.
+fn after_lock(command: &str) -> String {
+    format!(
+        "wait until the job that holds the lock ends, or 30 minutes if its node went down, then: {command}"
+    )
 }
 
 fn unsaved(source: &Source) -> Option<Problem> {

@@ -100,6 +100,24 @@ fn a_sources_record_decides_its_problem() {
 }
 
 #[test]
+fn a_locked_repository_is_waited_for() {
+    for field in ["Failure", "CheckFailure", "RetentionFailure"] {
+        let good = json!({
+            "Active": true, "Last": {"Time": "1970-01-03T03:00:00Z"},
+            "Subject": {"Schedule": "0 3 * * *", "Timezone": "UTC"},
+        });
+        let source: Source = patched(good, json!({field: {"Kind": "locked", "Message": ""}}));
+        let backups = Backups {
+            targets: vec![Arc::new(BackupTarget::default())],
+            sources: vec![Arc::new(source.into())],
+            ..Backups::default()
+        };
+        let found = backups.problems(None, NOW);
+        assert!(found[0].hint.contains("30 minutes"), "{field}");
+    }
+}
+
+#[test]
 fn a_standbys_hint_leads_to_a_remedy() {
     for (kind, message, expected) in [
         (
