@@ -147,9 +147,11 @@ pub(crate) fn quorum_at_risk(state: &State, voters: &[(NodeId, bool)], now: Now)
 }
 
 pub(crate) fn no_quorum(node: &str) -> Problem {
-    of_managers(NO_QUORUM.because(format!(
+    let mut problem = of_managers(NO_QUORUM.because(format!(
         "node {node} reaches no leader; containers keep running, but without a leader nothing is changed or replaced"
-    )))
+    )));
+    problem.hint += ". An election takes only seconds. Only if half of the managers or more are lost for good, follow docs/operate/recovery.md";
+    problem
 }
 
 /// As the removed node itself reports it.

@@ -105,6 +105,10 @@ fn a_removed_node_does_not_blame_the_quorum() {
             backups: None,
             now: Time(0).into(),
         });
+        assert_eq!(
+            found.problems[0].hint.contains("recovery.md"),
+            expected == "no-quorum"
+        );
         let codes = Vec::from_iter(found.problems.into_iter().map(|problem| problem.code));
         assert_eq!(codes, [expected]);
     }
