@@ -113,9 +113,15 @@ impl Monitor {
         } else {
             ""
         };
+        let workaround = match named.len() {
+            1 => {
+                ". Until the repair, services on the two nodes cannot reach each other: if one of them has no data, drain it with `shoal node drain NODE`"
+            }
+            _ => "",
+        };
         (!named.is_empty()).then(|| {
             format!(
-                "no reply on the data path from {}{more}: requests avoid the tasks there; {REMEDY}",
+                "no reply on the data path from {}{more}: requests avoid the tasks there; {REMEDY}{workaround}",
                 named.join(", ")
             )
         })
@@ -179,6 +185,10 @@ mod tests {
             run(&mut monitor, &paths, 60, others_connect, |p| *p < path(working));
             assert!(!monitor.isolated && monitor.warning(&paths).is_some(), "{peers}");
             assert_eq!(monitor.broken_paths().len(), peers - working);
+            let advises_drain = monitor
+                .warning(&paths)
+                .is_some_and(|text| text.contains("node drain"));
+            assert_eq!(advises_drain, peers == 1);
         }
     }
 
