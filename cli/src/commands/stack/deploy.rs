@@ -146,6 +146,8 @@ pub async fn load(
     }
     let (mut stack, mut findings) = translate(&project.document, &project.name, &cluster.nodes, project);
     selinux::drop_unless_admin(s, &mut stack, &cluster, &mut findings).await?;
+    let mistaken = namesake::check_service_name(&stack, &cluster, || project.own_name(m));
+    findings.refusals.extend(mistaken);
     if !findings.refusals.is_empty() {
         notes.report(&findings)?;
     }

@@ -162,6 +162,21 @@ impl Project {
             && self.variable("COMPOSE_PROJECT_NAME").as_ref() != Ok(&self.name)
     }
 
+    /// The stack's name without the argument `STACK`. None if the project cannot be read again.
+    pub fn own_name(&self, m: &ArgMatches) -> Option<String> {
+        let named = list(m, "compose-file").into_iter().chain(list(m, "env-file"));
+        let mut paths = named.map(PathBuf::from).chain([self.directory.join(".env")]);
+        if paths.any(|path| is_pipe(&path)) {
+            return None;
+        }
+        let mut compose = self.compose.clone();
+        compose
+            .options
+            .retain(|option| !option.starts_with("--project-name="));
+        let document = compose.resolve(&["config"]).ok()?;
+        document.text("name").map(str::to_owned)
+    }
+
     /// The override file that Compose has read although nobody named it.
     pub fn implicit_override(&self, m: &ArgMatches) -> Option<&'static str> {
         let found = OVERRIDE_NAMES

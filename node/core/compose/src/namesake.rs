@@ -86,6 +86,27 @@ pub fn check(
     (signs.len() > 1).then(|| Finding::new("name", message))
 }
 
+/// The refusal for a new stack that is named after a service, as in `docker compose up SERVICE`.
+/// `own_name` finds the name that the project has without the argument.
+pub fn check_service_name(
+    stack: &Stack,
+    cluster: &Cluster,
+    own_name: impl FnOnce() -> Option<String>,
+) -> Option<Finding> {
+    let name = &stack.name;
+    let is_deployed = |name: &str| cluster.services_of(name).next().is_some();
+    if is_deployed(name) || stack.services.iter().all(|service| service.key != *name) {
+        return None;
+    }
+    let own = own_name().filter(|own| is_deployed(own))?;
+    let message = format!(
+        "{name} is a service of the stack {own}, but the first argument names a stack, so this would create a second one. \
+         To deploy the service, run `shoal stack deploy {own} {name}`. \
+         To create a stack named {name}, set COMPOSE_PROJECT_NAME={name} for this command"
+    );
+    Some(Finding::new("name", message))
+}
+
 fn digest(origin: &str) -> String {
     format!("{ORIGIN}{}", hash(origin))
 }

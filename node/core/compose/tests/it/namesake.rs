@@ -1,7 +1,7 @@
 //! Two projects whose folders have the same name.
 
 use super::{cluster, deploy, stack};
-use shoal_node_core_compose::namesake::{check, with_origin};
+use shoal_node_core_compose::namesake::{check, check_service_name, with_origin};
 
 fn project(key: &str, image: &str, host: &str, password: &str) -> String {
     format!(
@@ -53,4 +53,23 @@ fn a_checkout_without_an_origin_keeps_the_recorded_one() {
     assert_eq!(with_origin(vec!["0a".into()], None, &first), first);
     let second = with_origin(first.clone(), Some("wiki"), &first);
     assert!(second.len() == 2 && second != first);
+}
+
+#[test]
+fn a_new_stack_is_not_named_after_a_service_of_the_deployed_one() {
+    let services = project("web", "acme/blog:1", "a.lan", "one");
+    let mut cluster = cluster();
+    deploy(&mut cluster, &services, usize::MAX);
+    let refusal = |name: &str, own: &str| {
+        let mut stack = stack(&services);
+        stack.name = name.into();
+        check_service_name(&stack, &cluster, || Some(own.into()))
+    };
+    let message = refusal("web", "p").unwrap().message;
+    for part in ["`shoal stack deploy p web`", "COMPOSE_PROJECT_NAME=web"] {
+        assert!(message.contains(part), "{message}");
+    }
+    for (name, own) in [("web", "web"), ("web", "new"), ("staging", "p"), ("p", "p")] {
+        assert!(refusal(name, own).is_none(), "{name} {own}");
+    }
 }
