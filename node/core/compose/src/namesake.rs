@@ -23,6 +23,8 @@ const DATABASES: [&str; 9] = [
     "redis",
     "valkey",
 ];
+/// Where other images of these databases keep their data.
+const DATA_PATHS: [&str; 3] = ["/var/lib/postgresql", "/var/lib/mysql", "/data/db"];
 /// With these prefixes and suffixes, variables create a database in an empty volume. A project rarely changes them later.
 const LOGIN_PREFIXES: [&str; 4] = ["POSTGRES_", "MYSQL_", "MARIADB_", "MONGO_INITDB_"];
 const LOGIN_SUFFIXES: [&str; 5] = ["_PASSWORD", "_USER", "_USERNAME", "_DB", "_DATABASE"];
@@ -147,8 +149,32 @@ fn applications<'a>(stack: &Stack, specs: &[&'a ServiceSpec]) -> BTreeSet<&'a st
 }
 
 fn changes_login(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let differs = |(name, had): (&str, &str)| login(new).any(|(own, value)| own == name && value != had);
-    login(old).any(differs)
+    !changed_login(old, new).is_empty()
+}
+
+/// The names of the variables that get another value.
+fn changed_login<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> BTreeSet<&'a str> {
+    let differs = |name: &str, had: &str| login(new).any(|(own, value)| own == name && value != had);
+    login(old)
+        .filter_map(|(name, had)| differs(name, had).then_some(name))
+        .collect()
+}
+
+/// The note for a database whose login changes only in its variables. Its clients often have the same ones.
+pub(crate) fn login_note(old: &ServiceSpec, new: &ServiceSpec) -> Option<Finding> {
+    let containers = new.task_template.container_spec.iter();
+    let mut mounts = containers.flat_map(|container| &container.mounts);
+    let is_database = DATABASES.iter().any(|name| image(new).contains(*name))
+        || mounts.any(|mount| DATA_PATHS.iter().any(|path| mount.target.starts_with(*path)));
+    let names = changed_login(old, new);
+    (is_database && !names.is_empty()).then(|| {
+        let message = format!(
+            "this deploy changes {}, but such variables only initialize an empty volume: a database with data keeps its old login. \
+             Unless the database has the new values already, change them there too, or deploy the old ones",
+            listed(names)
+        );
+        Finding::new(&new.name, message)
+    })
 }
 
 fn login(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &str)> {

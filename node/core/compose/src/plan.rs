@@ -88,6 +88,10 @@ fn make<'a>(
         });
         order::apply(stack, service, old.as_ref(), spec);
         findings.notes.extend(order::note(stack, service, spec));
+        let login = old
+            .as_ref()
+            .and_then(|old| crate::namesake::login_note(old, spec));
+        findings.notes.extend(login);
         match protection::deploy(old.as_ref(), spec) {
             Ok(kept) => findings
                 .notes

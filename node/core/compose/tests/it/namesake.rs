@@ -73,3 +73,25 @@ fn a_new_stack_is_not_named_after_a_service_of_the_deployed_one() {
         assert!(refusal(name, own).is_none(), "{name} {own}");
     }
 }
+
+#[test]
+fn a_changed_login_is_noted_for_the_database_and_without_its_value() {
+    let services = |password: &str| {
+        let environment = format!("environment: {{POSTGRES_PASSWORD: {password}}}");
+        format!("web: {{image: blog, {environment}}}, db: {{image: postgres, {environment}}}")
+    };
+    let mut cluster = cluster();
+    deploy(&mut cluster, &services("first"), usize::MAX);
+    let notes = |password: &str| {
+        let stack = stack(&services(password));
+        let plan = shoal_node_core_compose::plan(&stack, &cluster, &[], false);
+        let mut notes = Vec::from_iter(plan.findings.notes.iter().map(ToString::to_string));
+        notes.retain(|note| note.contains("old login"));
+        notes
+    };
+    assert!(notes("first").is_empty());
+    let changed = notes("second");
+    assert_eq!(changed.len(), 1, "{changed:?}");
+    assert!(changed[0].starts_with("p_db: this deploy changes POSTGRES_PASSWORD,"));
+    assert!(!changed[0].contains("first") && !changed[0].contains("second"));
+}
