@@ -138,9 +138,13 @@ impl Files for Client {
         self.packer.kind(source)
     }
 
+    fn is_excluded(&self, source: &str) -> bool {
+        self.packer.excludes(source)
+    }
+
     fn pack(&self, request: &PackRequest) -> Result<Packed, String> {
         let mut packed = self.packed.borrow_mut();
-        let digest = || self.packer.digest(request).map_err(|error| format!("{error:#}"));
+        let digest = || self.packer.digest(request).map_err(|error| pack::explain(&error));
         packed.entry(request.clone()).or_insert_with(digest).clone()
     }
 

@@ -88,14 +88,20 @@ impl Packer {
         })
     }
 
-    /// What cannot be examined counts as a folder, whose packing then says why.
-    pub fn kind(&self, source: &str) -> PathKind {
+    /// Whether `.shoalignore` lists the whole source.
+    pub fn excludes(&self, source: &str) -> bool {
         let path = self.directory.join(from_linux(source));
         let real = canonical(&path)
             .ok()
             .filter(|real| real.starts_with(&self.directory));
+        self.is_ignored(&real.unwrap_or_else(|| normalized(&path)), true)
+    }
+
+    /// What cannot be examined counts as a folder, whose packing then says why.
+    pub fn kind(&self, source: &str) -> PathKind {
+        let path = self.directory.join(from_linux(source));
         match path.metadata() {
-            _ if self.is_ignored(&real.unwrap_or_else(|| normalized(&path)), true) => PathKind::Missing,
+            _ if self.excludes(source) => PathKind::Missing,
             Err(error) if error.kind() == ErrorKind::NotFound => PathKind::Missing,
             Ok(found) if !found.is_dir() => PathKind::File,
             _ => {
@@ -301,6 +307,16 @@ fn open_with_time(path: &Path, size: u64) -> io::Result<(File, u64)> {
     ))
 }
 
+/// A folder that a local container has written, such as a database's, often belongs to another user.
+pub fn explain(error: &anyhow::Error) -> String {
+    match error.downcast_ref::<io::Error>().map(io::Error::kind) {
+        Some(ErrorKind::PermissionDenied) => {
+            format!("{error:#}: make it readable, or list it in {IGNORE_FILE} to deploy without its content")
+        }
+        _ => format!("{error:#}"),
+    }
+}
+
 fn too_large() -> String {
     format!(
         "it has more than {} MiB or {ENTRIES_MAX} files: list what tasks do not need in {IGNORE_FILE}, or deploy through \
@@ -366,6 +382,18 @@ mod tests {
         assert!(is_named());
         fs::write(project.0.join(IGNORE_FILE), "token.txt").unwrap();
         assert!(!is_named());
+    }
+
+    #[test]
+    fn an_unreadable_folder_can_be_excluded() {
+        let failure = |kind: ErrorKind| explain(&anyhow!(io::Error::from(kind)).context("open wiki"));
+        assert!(failure(ErrorKind::PermissionDenied).contains(IGNORE_FILE));
+        assert!(!failure(ErrorKind::NotFound).contains(IGNORE_FILE));
+
+        let project = Checkout::new("excluded");
+        fs::write(project.0.join(IGNORE_FILE), "wiki").unwrap();
+        let packer = Packer::new(&project.0, BTreeMap::new()).unwrap();
+        assert!(packer.excludes("wiki") && !packer.excludes("absent"));
     }
 
     #[test]

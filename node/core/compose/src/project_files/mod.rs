@@ -31,6 +31,10 @@ pub trait Files {
     /// The name that a source has in every checkout, such as `data`, `.`, `../shared` or `~/x`. None for a node's path.
     fn project_path(&self, source: &str) -> Option<String>;
     fn kind(&self, source: &str) -> PathKind;
+    /// Whether it counts as missing because `.shoalignore` lists it.
+    fn is_excluded(&self, _source: &str) -> bool {
+        false
+    }
     fn pack(&self, request: &PackRequest) -> Result<Packed, String>;
     /// The outermost paths in a folder that git ignores. The empty path is the folder itself.
     fn ignored(&self, source: &str) -> Result<BTreeSet<String>, String>;

@@ -224,6 +224,9 @@ impl<'a> Writer<'a> {
         let kind = self.files.kind(&bind.source);
         if folder == bind.path && !exists {
             let hint = match kind {
+                PathKind::Missing if self.files.is_excluded(&bind.source) => {
+                    "is listed in .shoalignore, and becomes an empty folder in"
+                }
                 PathKind::Missing => "does not exist, and becomes an empty folder in",
                 PathKind::File => "has no :ro, so the service stays with its copy in",
                 PathKind::Folder | PathKind::EmptyFolder => "is copied into",
@@ -305,16 +308,16 @@ impl<'a> Writer<'a> {
                 .is_some_and(|old| targets(old, self.files).contains_key(&top))
                 && old.is_none();
             let had_files = old.is_some_and(|old| old.kind == MountType::Image);
-            self.note(
-                user,
-                bind,
-                "does not exist, so the task gets an empty folder".into(),
-            );
+            let absence = match self.files.is_excluded(&bind.source) {
+                true => "is listed in .shoalignore",
+                false => "does not exist",
+            };
+            self.note(user, bind, format!("{absence}, so the task gets an empty folder"));
             let source = self.pack(user, bind, self.request(user, bind))?;
             if had_file || (had_files && old.is_some_and(|old| old.source != source)) {
-                return Err(
-                    "does not exist, and the deployed service has it: restore it, or remove the mount".into(),
-                );
+                return Err(format!(
+                    "{absence}, and the deployed service has it: restore it, or remove the mount"
+                ));
             }
         }
         Ok(Mount {
