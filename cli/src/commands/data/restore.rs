@@ -148,7 +148,7 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         .await?;
         confirm_if_interactive(match request.discard_live {
             true => "The live data will be DELETED. Restore?",
-            false => "The live data will be kept. Restore?",
+            false => "If there is live data, it will be kept. Restore?",
         })?;
     }
     let before = std::env::current_dir().ok();

@@ -219,7 +219,7 @@ impl Scheduler {
                 match order.replace {
                     Replace::Refuse => format!("would create {names}"),
                     Replace::Discard => format!("would delete the live data in {names} for good"),
-                    _ => format!("would replace {names}, and keep the live data as a version"),
+                    _ => format!("would restore {names}, and keep any live data as a version"),
                 },
             );
             if step.fill.stops && step.subject.kind == SourceKind::Container {
