@@ -31,7 +31,7 @@ const IDLE_MAX: usize = 8;
 const PING_BYTES_MAX: usize = 64 << 10;
 
 const REFUSED: &str = "ssh could not connect or log in; if a cluster's node is down, name another with -H ssh://HOST; if the host limits logins, as `ufw limit ssh` does, wait 30 seconds";
-const NO_DAEMON: &str = "ssh logged in, but the daemon did not respond: `docker version` must work on that host; if a cluster's node is down, name another with -H ssh://HOST";
+const NO_DAEMON: &str = "ssh logged in, but the daemon did not respond: `docker version` must work on that host, and \"command not found\" means that Shoal is not installed there, as after a reinstallation; if a cluster's node is down, name another with -H ssh://HOST";
 const NOISY: &str = "the response is not HTTP; the login must print nothing in a non-interactive shell";
 const UNSTABLE: &str = "the link broke again within seconds: check the network and the host";
 
