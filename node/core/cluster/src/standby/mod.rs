@@ -31,7 +31,7 @@ pub(crate) use orders::{concerned_nodes, templates};
 pub use predecessors::{FormerData, former_data};
 pub use report::report;
 pub use requests::{Promotion, promote, reset};
-pub(crate) use status::{advice, way_out};
+pub(crate) use status::{advice, lacks_saved_writes, way_out};
 pub use status::{ended, statuses};
 
 use crate::data::{Member, has_data, reverted};

@@ -130,7 +130,7 @@ fn warnings(state: &State, record: &Standby, target: &NodeId) -> Vec<String> {
     {
         all.push("the copy is from before the volumes were last moved or replaced".into());
     }
-    if super::status::lacks_saved_writes(state, record) {
+    if super::lacks_saved_writes(state, record) {
         all.push(format!(
             "the copy lacks writes that the newest backup has: `shoal data restore {}` continues from that backup",
             record.name

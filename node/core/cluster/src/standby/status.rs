@@ -209,7 +209,7 @@ fn last_backup(state: &State, service: &str, slot: u64) -> Option<Timestamp> {
 }
 
 /// Whether a backup has writes that the whole copy lacks: it is later, or the copy is of reverted data.
-pub(super) fn lacks_saved_writes(state: &State, record: &Standby) -> bool {
+pub(crate) fn lacks_saved_writes(state: &State, record: &Standby) -> bool {
     let point = whole_copy(record).and_then(|copy| copy.point.as_ref());
     let members = record.members.iter();
     let saved = members

@@ -4,11 +4,13 @@ use super::World;
 use super::restored_states::running;
 use crate::standby::{self, rules};
 use crate::volumes::records;
+use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{GoodBackup, Source};
 use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind};
 use shoal_api_types::transfer::{BackupCount, BackupCounts};
 use shoal_raft_objects::standby::{Point, VolumeVersion};
-use shoal_raft_objects::{BackupSource, Time, Volume, Write};
+use shoal_raft_objects::{BackupSource, StandbyReport, Time, Volume, Write};
+use std::time::Duration;
 
 fn counts(count: u64) -> BackupCounts {
     let created_at = "2026".into();
@@ -87,5 +89,49 @@ fn the_copy_is_advised_only_if_the_reverted_volume_is_behind_it() {
         let task = world.state.tasks().iter().next().expect("a task");
         let missing = crate::data::missing(&world.state, task, Some(&"n1".into())).expect("missing data");
         assert_eq!(missing.command.as_deref(), Some(command));
+    }
+}
+
+#[test]
+fn a_later_report_corrects_an_understated_age() {
+    let mut world = backed_up(None);
+    let order = standby::orders(&world.state, &"n2".into()).remove(0);
+    let now = Time(1_000_000_000_000).into();
+    for (reported, shown) in [(59, 59), (60, 59), (164, 164), (100, 164)] {
+        let copy = world
+            .state
+            .standby(&order.id)
+            .and_then(|record| record.copy.clone());
+        let report = StandbyReport {
+            point: copy.and_then(|copy| copy.point),
+            age: Some(Duration::from_secs(reported)),
+            ..order.report()
+        };
+        let writes = standby::report(&world.state, &"n2".into(), &report, now);
+        if !writes.is_empty() {
+            world.write(writes);
+        }
+        let status = standby::statuses(&world.state, None, now).remove(0);
+        assert_eq!(status.point.expect("a point").age, shown * 1_000_000_000);
+    }
+}
+
+#[test]
+fn a_backup_after_the_copy_has_writes_that_it_lacks() {
+    for (seconds, expected) in [(59, false), (61, true)] {
+        let mut world = backed_up(None);
+        let mut source = Source {
+            target: "other".into(),
+            name: "db.1".into(),
+            last: Some(GoodBackup {
+                time: Timestamp::from_unix(seconds, 0),
+                ..GoodBackup::default()
+            }),
+            ..Source::default()
+        };
+        (source.subject.members, source.subject.slot) = (vec!["db".into()], 1);
+        world.write(vec![Write::Create(BackupSource::from(source).into())]);
+        let record = world.state.standby(&"s".into()).expect("a record");
+        assert_eq!(standby::lacks_saved_writes(&world.state, record), expected);
     }
 }
