@@ -4,8 +4,8 @@ use super::plan::{MOVES_MAX, begin, takes};
 use super::{home, includes_replica};
 use crate::data::{Member, Site};
 use crate::task::{is_wanted, occupies};
-use crate::volumes::{self, Affinity, binding, records};
-use shoal_raft_objects::{IdSource, MovePhase, Node, NodeId, ReplicaMove};
+use crate::volumes::{self, Affinity, VolumeName, binding, records};
+use shoal_raft_objects::{IdSource, MovePhase, Node, NodeId, NodeState, ReplicaMove};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
@@ -83,8 +83,14 @@ pub fn bound_replicas(state: &State, node: &Node) -> Vec<String> {
 
 pub(super) fn bound_members(state: &State, node: &Node, include: impl Fn(&Member) -> bool) -> Vec<String> {
     let site = Site::of(state, node);
+    // An empty anonymous volume binds its replica only until the task has stopped, which a node must report.
+    let is_unused = |name: &VolumeName| {
+        name.generated
+            && node.status.state == NodeState::Ready
+            && records::get(state, &name.at(state, &node.id), &node.id).is_some_and(|copy| copy.empty)
+    };
     let is_bound = |member: &&Member| {
-        let bound = binding(state, &member.next).filter(|_| !member.data.is_empty());
+        let bound = binding(state, &member.next).filter(|_| !member.data.iter().all(is_unused));
         bound.is_some_and(|bound| bound.nodes.iter().all(|own| own.id == node.id))
     };
     let groups = site
