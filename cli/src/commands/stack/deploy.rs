@@ -10,6 +10,7 @@ use crate::commands::ingress::routes;
 use crate::credentials::registry_of;
 use crate::leaf::Session;
 use crate::parse::{filtered, list, on, text};
+use crate::stand_in::is_docker;
 use anyhow::{Result, anyhow, ensure};
 use clap::ArgMatches;
 use shoal_api_types::access::{Grant, Role};
@@ -146,8 +147,11 @@ pub async fn load(
     }
     let (mut stack, mut findings) = translate(&project.document, &project.name, &cluster.nodes, project);
     selinux::drop_unless_admin(s, &mut stack, &cluster, &mut findings).await?;
-    let mistaken = namesake::check_service_name(&stack, &cluster, || project.own_name(m));
-    findings.refusals.extend(mistaken);
+    // Docker's command takes no service, so its argument is no mistake.
+    if !is_docker() {
+        let mistaken = namesake::check_service_name(&stack, &cluster, || project.own_name(m));
+        findings.refusals.extend(mistaken);
+    }
     if !findings.refusals.is_empty() {
         notes.report(&findings)?;
     }
