@@ -4,7 +4,7 @@ use super::console::Console;
 use super::lock::Lock;
 use super::notes::Notes;
 use super::project::Project;
-use super::{api, builds, files, images, revisions, selinux, volumes};
+use super::{api, builds, files, git, images, revisions, selinux, volumes};
 use crate::commands::image::args::auth;
 use crate::commands::ingress::routes;
 use crate::credentials::registry_of;
@@ -76,7 +76,7 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
             None => earlier.inputs.clone(),
         };
         let change = StackChange {
-            commit: files::commit(&project.directory),
+            commit: git::commit(&project.directory),
             notes: notes.digests(),
             inputs: namesake::with_origin(inputs, project.origin(), &earlier.inputs),
             deploy: Some(serde_json::to_value(&deploy)?),

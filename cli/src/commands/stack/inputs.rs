@@ -1,6 +1,6 @@
 //! Reads which variables and optional env files a project uses, and which of them have a value here.
 
-use super::project::Compose;
+use super::compose::Compose;
 use shoal_node_core_compose::inputs::{Inputs, Source};
 use std::path::Path;
 use std::process::Stdio;

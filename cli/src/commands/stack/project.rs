@@ -1,9 +1,10 @@
-//! The client's side of a project: Compose, which resolves it, and the files and variables that it refers to.
+//! The client's side of a project: its resolved document, and the files and variables that it refers to.
 
-use super::inputs;
+use super::compose::Compose;
+use super::{git, inputs};
 use crate::parse::{list, text};
 use crate::settings;
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use shoal_cli_platform::file::attributes;
 use shoal_cli_platform::path::{canonical, from_linux, to_linux};
@@ -13,9 +14,8 @@ use shoal_node_core_compose::{
 };
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
 
 const FILE_NAMES: [&str; 4] = [
     "compose.yaml",
@@ -46,14 +46,6 @@ pub struct Project {
     pub unset: Vec<String>,
     /// None if they are unknown, as in a document that is resolved already.
     pub inputs: Option<Inputs>,
-}
-
-/// The options and the standard input that select a project.
-#[derive(Default, Clone)]
-pub struct Compose {
-    options: Vec<String>,
-    input: String,
-    variables: Vec<(String, String)>,
 }
 
 impl Project {
@@ -142,7 +134,7 @@ impl Project {
     /// Identifies the project across checkouts, if git can.
     pub fn origin(&self) -> Option<&str> {
         self.origin
-            .get_or_init(|| super::files::origin(&self.directory))
+            .get_or_init(|| git::origin(&self.directory))
             .as_deref()
     }
 
@@ -331,93 +323,6 @@ impl Sources for Project {
         // Such as `../shared`.
         self.written(path).is_some()
     }
-}
-
-impl Compose {
-    /// Compose omits a secret that no service mounts, such as a certificate for the ingress.
-    /// Also returns the variables that are not set.
-    fn load(&self) -> Result<(Document, Vec<String>)> {
-        let (mut document, warnings) = self.resolve_with_warnings(&["config"])?;
-        warnings.iter().for_each(|line| eprintln!("{line}"));
-        if !document.missing_route_secrets().is_empty() {
-            document.add_route_secrets(&self.resolve(&["--all-resources", "config"])?);
-        }
-        Ok((document, unset::variables(&warnings).into_iter().collect()))
-    }
-
-    /// Replaces the variables in each text. The options must make Compose read its standard input.
-    pub fn interpolate(&self, texts: &[String]) -> Option<Vec<String>> {
-        let key = |index: usize| format!("x-{index}");
-        let mut input = serde_json::json!({"name": "a", "services": {"a": {"image": "a"}}});
-        for (index, text) in texts.iter().enumerate() {
-            input[key(index)] = text.as_str().into();
-        }
-        let compose = Compose {
-            input: input.to_string(),
-            ..self.clone()
-        };
-        let document = compose.resolve(&["config"]).ok()?;
-        (0..texts.len())
-            .map(|index| document.text(&key(index)).map(str::to_owned))
-            .collect()
-    }
-
-    fn resolve(&self, args: &[&str]) -> Result<Document> {
-        Ok(self.resolve_with_warnings(args)?.0)
-    }
-
-    fn resolve_with_warnings(&self, args: &[&str]) -> Result<(Document, Vec<String>)> {
-        let output = self.run(&[], args, Stdio::piped)?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        let lines = errors
-            .lines()
-            .filter(|line| !line.contains("`version` is obsolete"));
-        let lines: Vec<String> = lines.map(readable).collect();
-        if !output.status.success() {
-            let key = if errors.contains("dependency cycle") {
-                "depends_on: "
-            } else {
-                ""
-            };
-            bail!("could not read the project: {key}{}", lines.join("\n"));
-        }
-        Document::parse(&String::from_utf8_lossy(&output.stdout))
-            .map(|document| (document, lines))
-            .map_err(|why| anyhow!("could not read the output of Compose: {why}"))
-    }
-
-    /// `connection` has options of the docker CLI, such as `--host`.
-    pub fn run(&self, connection: &[String], args: &[&str], output: fn() -> Stdio) -> Result<Output> {
-        let mut command = Command::new(super::compose_program::find()?);
-        command
-            .args(connection)
-            .env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND")
-            .args(&self.options)
-            .args(args)
-            .envs(self.variables.iter().cloned())
-            .envs(settings::env("DOCKER_CONFIG").map(|dir| ("DOCKER_CONFIG", dir)));
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(output())
-            .stderr(output())
-            .spawn()
-            .context("could not start Compose")?;
-        let stdin = child.stdin.take();
-        let output = std::thread::scope(|scope| {
-            // If Compose stops reading, its own error says why.
-            scope.spawn(|| stdin.map(|mut stdin| stdin.write_all(self.input.as_bytes())));
-            child.wait_with_output()
-        });
-        output.context("could not run Compose")
-    }
-}
-
-/// Without a terminal, Compose prints a warning as a log record.
-fn readable(line: &str) -> String {
-    let message = line
-        .split_once("level=warning msg=")
-        .and_then(|(_, quoted)| serde_json::from_str::<String>(quoted).ok());
-    message.map_or(line.into(), |message| format!("warning: {message}"))
 }
 
 /// Reads one byte more than `max`, so that the caller can refuse what is too long.

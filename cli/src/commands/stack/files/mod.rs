@@ -1,16 +1,15 @@
 //! The project's folders and files on their way to the cluster. `core/compose::project_files` decides what becomes of each.
 
 mod compose_use;
-mod git;
 mod pack;
 mod paths;
 mod send;
 
-pub use git::{commit, origin};
 pub use paths::relative;
 pub use send::{Outbox, note_size, print_warnings, send};
 
 use super::api;
+use super::git;
 use super::project::Project;
 use crate::leaf::Session;
 use crate::parse::list;
