@@ -96,8 +96,11 @@ fn judge(state: &State, dependent: &Service, edge: &Edge<'_>) -> DependencyStatu
         verdict(Waiting, "it waits for its own dependencies")
     } else if service.spec.mode.is_job() {
         let status = judge_job(state, service, edge.condition);
-        // A job without a limit on its attempts never counts as failed.
-        let has_failed_attempt = status.state == Failed || !status.task_id.is_empty();
+        // A job without a limit on its attempts never counts as failed, and its failed tasks may not be kept.
+        let is_retry = |task: &Task| task.job_iteration == Some(service.job_iteration) && task.restarts > 0;
+        let has_failed_attempt = status.state == Failed
+            || !status.task_id.is_empty()
+            || state.tasks_of_service(&service.id).any(|task| is_retry(task));
         let is_waived = ((status.state == Failed || service.stopped) && is_abandoned(service, dependent))
             || (has_failed_attempt && takes_any());
         match is_waived {
