@@ -56,7 +56,8 @@ def measure(node: str) -> Sample:
         sample[f"{name} descriptors"] = len(list(Path(f"/proc/{pid}/fd").iterdir()))
         sample[f"{name} threads"] = status(pid, "Threads")
     sample["processes"] = len(names)
-    sample["mounts"] = len(Path(f"/proc/{daemon}/mountinfo").read_text().splitlines())
+    # Test hosts share the machine's mounts.
+    sample["mounts"] = Path(f"/proc/{daemon}/mountinfo").read_text().count(f" {home}/")
     sample["interfaces"] = len(run(test_host("exec", node, "ip", "-o", "link")).splitlines())
     sample["firewall lines"] = len(run(test_host("exec", node, "nft", "list", "ruleset")).splitlines())
     parent = "shoal-" + (home / "data/engine-id").read_text()[:8]
