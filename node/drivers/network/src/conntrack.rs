@@ -183,9 +183,11 @@ fn forget_of(socket: &mut Socket, family: u8, mut meant: impl FnMut(&Connection)
         for entry in part {
             let attributes = entry.attributes(HEAD_BYTES);
             request.begin(DELETE, 0, &head);
-            for kind in [TUPLE_ORIGINAL, ID, ZONE] {
+            // The client may have used its port again since the listing. That connection has the same original tuple, and often
+            // the same id, which hashes the entry's place in memory. Only its reply tuple tells it apart.
+            for kind in [TUPLE_REPLY, ID, ZONE] {
                 if let Some(value) = attributes.get(kind) {
-                    let nested = if kind == TUPLE_ORIGINAL { 0x8000 } else { 0 };
+                    let nested = if kind == TUPLE_REPLY { 0x8000 } else { 0 };
                     request.put(kind | nested, value);
                 }
             }
@@ -197,4 +199,58 @@ fn forget_of(socket: &mut Socket, family: u8, mut meant: impl FnMut(&Connection)
         }
     }
     Ok(chosen.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Netns;
+
+    const FAMILY: u8 = libc::AF_INET as u8;
+
+    /// Replaces the connection from one port of a client by one that the task at 10.0.0.`task` answers.
+    fn connect(socket: &mut Socket, task: u8) {
+        const NEW: u16 = 1 << 8;
+        const TIMEOUT: u16 = 7;
+        let (client, node, task) = ((1, 40000u16), (2, 8080), (task, 80));
+        let mut request = Request::new();
+        request.begin(DELETE, 0, &[FAMILY, 0, 0, 0]);
+        request.begin(NEW, libc::NLM_F_CREATE as u16, &[FAMILY, 0, 0, 0]);
+        for (kind, from, to) in [(TUPLE_ORIGINAL, client, node), (TUPLE_REPLY, task, client)] {
+            request.nest(kind, |tuple| {
+                tuple.nest(TUPLE_IP, |ip| {
+                    ip.put(IP_SOURCE, &[10, 0, 0, from.0])
+                        .put(IP_TARGET, &[10, 0, 0, to.0]);
+                });
+                tuple.nest(TUPLE_PROTOCOL, |protocol| {
+                    protocol
+                        .put_u8(PROTOCOL_NUMBER, Protocol::Tcp.number())
+                        .put(PORT_SOURCE, &from.1.to_be_bytes())
+                        .put(PORT_TARGET, &to.1.to_be_bytes());
+                });
+            });
+        }
+        request.put_u32_be(TIMEOUT, 60);
+        socket.exchange(&mut request, |_| "connect".into()).unwrap();
+    }
+
+    #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+    fn a_new_connection_from_the_port_of_a_forgotten_one_stays() {
+        let test = || {
+            let [mut daemon, mut client] = [(); 2].map(|()| Socket::open_here(Family::Netfilter).unwrap());
+            // Whether the id repeats is up to the kernel's allocator.
+            for _ in 0..10 {
+                connect(&mut client, 3);
+                let reconnect = |_: &Connection| {
+                    connect(&mut client, 4);
+                    true
+                };
+                assert_eq!(forget_of(&mut daemon, FAMILY, reconnect).unwrap(), 1);
+                assert_eq!(forget_of(&mut daemon, FAMILY, |_| true).unwrap(), 1);
+                assert_eq!(forget_of(&mut daemon, FAMILY, |_| true).unwrap(), 0);
+            }
+        };
+        Netns::create().unwrap().run(test).unwrap();
+    }
 }
