@@ -248,7 +248,8 @@ pub trait Executor: Send + Sync + 'static {
     }
 
     /// Reports the published ports that the running container serves, whenever they change, and returns once they are settled.
-    async fn watch_ports(&self, task: &Task, report: &(dyn Fn(Vec<u16>) + Sync)) {
+    /// The text is the error that the task shows meanwhile.
+    async fn watch_ports(&self, task: &Task, report: &(dyn Fn(Vec<u16>, String) + Sync)) {
         let _ = (task, report);
     }
 

@@ -274,10 +274,10 @@ impl Runner {
     /// Meanwhile the managers learn which ports the task serves, and so which its successor has to.
     async fn await_end(&mut self, task: &Task) -> Result<Exit, Failure> {
         let (shared, status) = (self.shared.clone(), self.status.clone());
-        let report = |ports| {
+        let report = |ports, error| {
             let (mut status, ports) = (status.lock(), Some(ports));
-            if status.served_ports != ports {
-                status.served_ports = ports;
+            if status.served_ports != ports || status.err != error {
+                (status.served_ports, status.err) = (ports, error);
                 // As in `Task::mark_changed`: the time is that of its start.
                 status.timestamp.0 = status.timestamp.0.wrapping_add(1);
                 shared.reporter.report(&task.id, &status);

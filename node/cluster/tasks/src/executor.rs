@@ -177,7 +177,7 @@ impl Executor for TaskRunner {
         start::await_ready(self, task, report_delay).await
     }
 
-    async fn watch_ports(&self, task: &Task, report: &(dyn Fn(Vec<u16>) + Sync)) {
+    async fn watch_ports(&self, task: &Task, report: &(dyn Fn(Vec<u16>, String) + Sync)) {
         crate::listening::watch_served(self, task, report).await;
     }
 

@@ -6,7 +6,7 @@ use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels;
 use shoal_node_core_host::task::routed_port::{
     ClosedPort, INTERNAL_HOLD, has_given_up_routes, internal_addresses, is_published, is_watched, misbound,
-    watched_ports,
+    running_verdict, watched_ports,
 };
 use shoal_node_core_host::task::{start, unpublished_ports};
 use shoal_raft_objects::{Attachment, PortConfig, Task};
@@ -188,7 +188,8 @@ pub async fn hasten_health_check(
 }
 
 /// Reports the ports that a running task serves, until it serves all its published ones or the time that a successor would get is over.
-pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec<u16>) + Sync)) {
+/// With them goes the [verdict](running_verdict) on a server that visitors cannot reach, which is watched for as long as that holds.
+pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec<u16>, String) + Sync)) {
     if !is_watched(task) {
         return;
     }
@@ -207,8 +208,12 @@ pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec
     };
     let deadline = start::progress_deadline(&task.service.labels, &task.spec);
     let limit = deadline.unwrap_or_default().max(start::DEADLINE_DEFAULT);
+    let internal = internal_addresses(task, &container, address);
+    let has_no_routes = http_ports(task, &container).is_empty();
     let (began, mut known) = (Instant::now(), None);
-    while let Some(mut listeners) = read_listeners(container.state.pid).await {
+    let (mut served, mut changed_at) = (Vec::new(), began);
+    while let Some(all) = read_listeners(container.state.pid).await {
+        let mut listeners = all.clone();
         let others = declared
             .as_ref()
             .map(|ports| unpublished_ports::served(&listeners, ports));
@@ -217,20 +222,22 @@ pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec
         listeners.retain(|own| published.contains(&own.port()) || others.contains(&own.port()));
         // Servers log a connection without a request, and some block its client, so there is none without a change.
         if known.as_ref() != Some(&listeners) {
-            let mut served = Vec::new();
+            served.clear();
             for port in BTreeSet::from_iter(listeners.iter().map(SocketAddr::port)) {
                 if others.contains(&port) || is_reachable(&listeners, address, port).await {
                     served.push(port);
                 }
             }
-            let serves_all = !published.is_empty() && published.iter().all(|port| served.contains(port));
-            report(served);
-            if serves_all {
-                return;
-            }
-            known = Some(listeners);
+            (known, changed_at) = (Some(listeners), Instant::now());
         }
-        if began.elapsed() >= limit {
+        let hidden =
+            misbound(task, &all, &internal).filter(|own| has_no_routes && !served.contains(&own.port));
+        let may_initialize = container.mounts.iter().any(|mount| mount.rw);
+        let verdict =
+            hidden.and_then(|own| running_verdict(task, own, &all, may_initialize, changed_at.elapsed()));
+        report(served.clone(), verdict.unwrap_or_default());
+        let serves_all = !published.is_empty() && published.iter().all(|port| served.contains(port));
+        if serves_all || (began.elapsed() >= limit && hidden.is_none()) {
             return;
         }
         tokio::time::sleep((began.elapsed() / pace).clamp(WATCH_FIRST, WATCH_MAX)).await;

@@ -270,6 +270,13 @@ impl Watched {
         let overdue = self
             .never_healthy(&replicas)
             .or(unreachable.map(|replica| replica.task.status.err.clone()));
+        // A version that this deploy or a return has written gets its verdict while it starts.
+        let mut errors = replicas.running.iter().map(|task| &task.status.err);
+        if let Some(error) =
+            errors.find(|error| !self.written && text::cause(error) == Cause::PortUnreachable)
+        {
+            return (State::Failed, error.clone());
+        }
         let is_pending = |replica: &Replica| replica.task.status.state == TaskState::Pending;
         let unplaced = starting().find(|replica| is_pending(replica) && replica.code == ReplicaCode::Pending);
         let unplaced = unplaced.map(|replica| text::pending_details(&replica.task));

@@ -42,6 +42,9 @@ impl Context<'_> {
                 ..PENDING.because(text::pending_summary(error))
             },
             ReplicaCode::PortUnreachable => PORT_UNREACHABLE.because(error),
+            ReplicaCode::Running if text::cause(error) == Cause::PortUnreachable => {
+                PORT_UNREACHABLE.because(error)
+            }
             ReplicaCode::SlowStart => Problem {
                 detail: error.clone(),
                 ..SLOW_START.because(match error.is_empty() {

@@ -98,6 +98,28 @@ pub fn misbound(
     Some(Misbound { port, is_internal })
 }
 
+/// The error of a running task that is misbound: it was slow to listen, or its hold has ended. `unchanged` is as in [`ClosedPort`].
+pub fn running_verdict(
+    task: &Task,
+    Misbound { port, is_internal }: Misbound,
+    listeners: &BTreeSet<SocketAddr>,
+    may_initialize: bool,
+    unchanged: Duration,
+) -> Option<String> {
+    let closed = ClosedPort {
+        port,
+        is_inherited: false,
+        is_internal,
+        is_healthy: false,
+        lacks_tls: false,
+        may_initialize,
+        listeners,
+        // The verdict of the hold must not lapse.
+        unchanged: if is_internal { INTERNAL_HOLD } else { unchanged },
+    };
+    Some(closed.describe(task)).filter(|text| text.starts_with(UNREACHABLE))
+}
+
 /// Whether the task serves other ports in place of routes that it has only until a deploy has moved them to another service.
 pub fn has_given_up_routes(task: &Task, listeners: &BTreeSet<SocketAddr>) -> bool {
     let revision = task.service.labels.get(STACK_REVISION);
@@ -315,6 +337,27 @@ mod tests {
         let text = closed.describe(&task);
         for part in [UNREACHABLE, "10.0.1.3:80", "0.0.0.0:80", "HOSTNAME=0.0.0.0"] {
             assert!(text.contains(part), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_running_task_gets_the_same_verdicts() {
+        for (listener, is_internal, may_initialize, seconds, is_judged) in [
+            ("10.0.1.3:80", true, true, 0, true),
+            ("127.0.0.1:80", false, false, 19, false),
+            ("127.0.0.1:80", false, false, 20, true),
+            ("127.0.0.1:80", false, true, 599, false),
+        ] {
+            let (own, listeners) = (
+                Misbound {
+                    port: 80,
+                    is_internal,
+                },
+                [listener.parse().unwrap()].into(),
+            );
+            let unchanged = Duration::from_secs(seconds);
+            let verdict = running_verdict(&Task::default(), own, &listeners, may_initialize, unchanged);
+            assert_eq!(verdict.is_some(), is_judged, "{listener} after {seconds} s");
         }
     }
 

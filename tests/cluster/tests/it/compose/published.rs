@@ -47,6 +47,25 @@ fn seen_during(p: &Project<'_>, work: impl FnOnce() + Send) -> Vec<String> {
     Vec::from_iter(BTreeSet::from_iter(visits_during(p, work)))
 }
 
+#[test]
+#[ignore = "waits until a server for other services counts as ready: tests/run long stacks"]
+fn a_server_that_visitors_cannot_reach_fails_a_repeated_deploy_too() {
+    let c = Cluster::form(1, 0);
+    let file = SITE.replace("-p 3000", "-p $$(grep ^10.77.0 /etc/hosts | cut -f1):3000")
+        + "networks: {default: {ipam: {config: [{subnet: 10.77.0.0/24}]}}}\n";
+    let p = Project::new(&c.hosts[0], "bound", &file);
+    p.expect(DEPLOY, 1, &["HOSTNAME=0.0.0.0"]);
+    eventually("it runs", Duration::from_secs(40), || {
+        p.docker("service ls").contains("1/1").then_some(())
+    });
+    p.expect(DEPLOY, 1, &["HOSTNAME=0.0.0.0"]);
+    p.shoal("status", 1, &["HOSTNAME=0.0.0.0"]);
+
+    p.edit("compose.yaml", "$$(grep ^10.77.0 /etc/hosts | cut -f1):", "");
+    p.expect(DEPLOY, 0, &[]);
+    await_page(&p, "one");
+}
+
 fn await_page(p: &Project<'_>, page: &str) {
     eventually(page, Duration::from_secs(30), || (visit(p) == page).then_some(()));
 }
