@@ -57,6 +57,7 @@ pub const NO_ELIGIBLE_NODE: Code = Code("no-eligible-node", "No node fits", Warn
 pub const SECOND_SERVER: Code = Code("second-server", "Second server", Error);
 pub const DATA_LEFT_BEHIND: Code = Code("data-left-behind", "Data left behind", Warning);
 pub const SHARED_DATA: Code = Code("shared-data", "Shared data", Warning);
+pub const NO_RESTART_SETTING: Code = Code("no-restart-setting", "No restart setting", Warning);
 pub const NO_LEASE: Code = Code("no-lease", "Shared storage without a lease", Warning);
 
 pub const BACKUP_FAILED: Code = Code("backup-failed", "Backup failed", Error);

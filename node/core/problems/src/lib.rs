@@ -20,6 +20,7 @@ mod list;
 pub mod message;
 pub mod networks;
 mod nodes;
+mod repeats;
 mod replicas;
 mod routes;
 mod services;

@@ -66,6 +66,7 @@ pub fn list(input: &Input<'_>) -> ProblemList {
             .extend(advice::of_managers(state, voters.len()).filter(|_| input.has_leader));
         list.advice.extend(standbys::advice(state));
         list.advice.extend(crate::unleased::advice(state));
+        list.advice.extend(crate::repeats::advice(state));
         if let Some(cluster) = state.cluster() {
             list.advice
                 .extend(advice::of_users(&cluster.users.list, input.now.wall));

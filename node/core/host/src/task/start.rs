@@ -3,6 +3,7 @@
 use shoal_api_types::container::{Health, State};
 use shoal_api_types::durations;
 use shoal_api_types::labels::{PROGRESS_DEADLINE, ServiceOptions};
+use shoal_raft_objects::labels::has_http_routes;
 use shoal_raft_objects::service::RestartCondition;
 use shoal_raft_objects::{Task, TaskSpec};
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), Str
     let is_compose = ServiceOptions::of(&task.service.labels).compose;
     let is_job = task.job_iteration.is_some();
     let policy = task.spec.restart_policy.clone().unwrap_or_default();
-    let may_complete = is_job || !matches!(policy.condition(), RestartCondition::Any);
+    let may_complete = is_job || !matches!(policy.condition(), RestartCondition::Any) || may_be_seed(task);
     match (health.status.as_str(), state.running, state.exit_code) {
         ("healthy" | "none", ..) => Some(Ok(())),
         // A migration often has the image, and so the health check, of a server.
@@ -73,6 +74,15 @@ pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), Str
         }
         _ => None,
     }
+}
+
+/// Its file says nothing that only a server needs: the health check is the image's.
+fn may_be_seed(task: &Task) -> bool {
+    let container = task.spec.container_spec.as_ref();
+    task.spec.restart_policy.is_none()
+        && container.is_some_and(|container| container.healthcheck.is_none())
+        && task.ports.is_empty()
+        && !has_http_routes(&task.service.labels)
 }
 
 /// Says why [`judge`] keeps waiting for a task that is unhealthy, and for how long.
@@ -162,6 +172,16 @@ mod tests {
         );
         let patient = task(&[(COMPOSE, "true"), (PROGRESS_DEADLINE, "1h")]);
         assert_eq!(judge(&patient, &state, age), None);
+    }
+
+    #[test]
+    fn a_seed_may_end_before_the_check_of_its_image_passes() {
+        let mut seed = task(&[(COMPOSE, "true")]);
+        std::sync::Arc::make_mut(&mut seed.spec).container_spec = Some(Default::default());
+        assert_eq!(unhealthy(&seed, Some(0), 1), Some(Ok(())));
+        assert!(unhealthy(&seed, Some(1), 1).unwrap().is_err());
+        seed.ports.push(Default::default());
+        assert!(unhealthy(&seed, Some(0), 1).unwrap().is_err());
     }
 
     #[test]

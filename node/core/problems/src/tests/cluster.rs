@@ -280,6 +280,22 @@ fn a_clean_exit_is_a_problem_if_it_leaves_a_port_unserved() {
 }
 
 #[test]
+fn a_service_that_repeats_for_want_of_a_restart_setting_gets_advice() {
+    let (ended, runs) = ((TaskState::Complete, ""), (TaskState::Running, ""));
+    let is_advised = |scene: &Scene| crate::repeats::advice(&scene.state()).count() == 1;
+    let mut scene = Scene::new(&[ended, ended, runs]);
+    assert!(!is_advised(&scene), "another client's service");
+    let compose = (shoal_api_types::labels::COMPOSE.into(), "true".into());
+    scene.service.spec.labels.extend([compose]);
+    assert!(is_advised(&scene));
+    scene.tasks[0].status.served_ports = Some(vec![5432]);
+    assert!(!is_advised(&scene), "a server");
+    scene.tasks[0].status.served_ports = Some(Vec::new());
+    scene.service.spec.task_template.restart_policy = Some(Default::default());
+    assert!(!is_advised(&scene), "the user's choice");
+}
+
+#[test]
 fn a_reboot_is_one_notice_until_it_takes_too_long() {
     let mut scene = Scene::new(&[]);
     scene.voters = vec![("n".into(), false), ("a".into(), true), ("b".into(), true)];

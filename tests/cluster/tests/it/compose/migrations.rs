@@ -83,6 +83,17 @@ fn a_seed_without_a_restart_setting_runs_once() {
     assert_eq!(std::fs::read_to_string(&runs).unwrap(), "1\n2\n");
 }
 
+#[test]
+#[ignore = "waits for the restart delay: tests/run long stacks"]
+fn a_seed_with_the_health_check_of_a_server_runs_once() {
+    let c = Cluster::form(1, 0);
+    let built = r#"seed: {build: {dockerfile_inline: "FROM IMAGE\nHEALTHCHECK CMD false"}"#;
+    let file = SEEDED.replace("seed: {image: IMAGE", built);
+    let p = Project::new(&c.hosts[0], "checked", &file);
+    p.expect(DEPLOY, 0, &["checked_seed: exited with status 0"]);
+    assert_eq!(p.docker("service logs --raw checked_seed"), "1");
+}
+
 fn one_that_nobody_awaits(p: &Project<'_>) {
     p.expect(DEPLOY, 0, &[]);
     p.edit("compose.yaml", "VERSION: \"1\"", "VERSION: \"2\"");
