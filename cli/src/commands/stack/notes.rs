@@ -42,7 +42,7 @@ impl Notes {
         );
         for note in findings.notes.iter().filter(|_| !self.quiet) {
             self.present.borrow_mut().insert(note.digest());
-            if repeats || !self.earlier.contains(&note.digest()) {
+            if repeats || note.recurs() || !self.earlier.contains(&note.digest()) {
                 eprintln!("note: {note}");
             }
         }

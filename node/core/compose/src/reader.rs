@@ -21,6 +21,11 @@ impl Finding {
         crate::names::hash(&self.to_string())
     }
 
+    /// Whether each deploy prints the note: the files that it is about may have changed since the last one.
+    pub fn recurs(&self) -> bool {
+        self.message.ends_with(crate::project_files::NOT_SENT)
+    }
+
     pub(crate) fn new(key: impl Display, message: impl Display) -> Finding {
         Finding {
             key: key.to_string(),

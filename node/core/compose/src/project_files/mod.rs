@@ -23,6 +23,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use shoal_node_core_host::project_files::{BYTES_MAX, ENTRIES_MAX, TOP, WHITEOUT};
 
+/// Ends the note on a writable folder whose ignored files stay here.
+pub(crate) const NOT_SENT: &str =
+    "has files that git ignores; only --send-ignored sends them to its existing volume";
+
 /// A deploy asks before it sends more.
 pub const ASK_BYTES: u64 = 100 << 20;
 

@@ -5,7 +5,7 @@ use super::leaving::{FOLDER_LABEL, release};
 use super::paths::{self, inside, join, shown};
 use super::places::{Bind, Place, Places};
 use super::recorded::Recorded;
-use super::{ASK_BYTES, Archive, Files, PackRequest, PathKind};
+use super::{ASK_BYTES, Archive, Files, NOT_SENT, PackRequest, PathKind};
 use crate::placement::{constraints, constraints_mut};
 use crate::{Finding, Findings, STACK_LABEL, Service};
 use shoal_api_types::labels::PROJECT_FILES;
@@ -284,9 +284,7 @@ impl<'a> Writer<'a> {
         let paths = self.files.ignored(&bind.source);
         let note = match &paths {
             Ok(paths) if paths.is_empty() => None,
-            Ok(_) => Some(
-                "has files that git ignores; only --send-ignored sends them to its existing volume".into(),
-            ),
+            Ok(_) => Some(NOT_SENT.into()),
             Err(why) => Some(format!("is sent with any files that git ignores: {why}")),
         };
         if let Some(note) = note.filter(|_| !sends_ignored) {

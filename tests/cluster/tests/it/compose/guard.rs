@@ -171,7 +171,7 @@ fn ignored_files_are_sent_once(host: &Host) {
         .for_each(|name| p.put(name, "2"));
     p.expect(DEPLOY, 0, &["is up to date", "--send-ignored"]);
     p.put("site/page", "2");
-    p.expect(DEPLOY, 0, &[]);
+    p.expect(DEPLOY, 0, &["--send-ignored"]);
     assert_eq!(
         p.in_db("grep -r . /site /db | sort"),
         "/site/page:2\n/site/settings.local:1"

@@ -279,7 +279,9 @@ impl Change<'_> {
                 || (gets_generated(new, name, slot) && !is_dropped);
             if had && !is_kept {
                 let effect = match ServiceOptions::of(&new.labels).compose {
-                    true => "the service would lose an anonymous volume",
+                    true => {
+                        "the service would lose an anonymous volume (to keep it, mount it as an external volume under its present name)"
+                    }
                     false => "only `shoal stack deploy` keeps the service's anonymous volumes",
                 };
                 self.add(data, &copy.node, Evidence::Files, name.into(), effect);
