@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use shoal_api_types::labels::COMPOSE;
 use shoal_api_types::swarm::{RebalancePlan, RebalanceRequest, RebalanceState, Service, ServiceSpec};
+use shoal_node_core_host::task::unpublished_ports::IF_SERVER;
 
 const HELP: &str = "\
 Without a name, every replicated service is rebalanced, except those of `shoal stack deploy` with one replica
@@ -80,12 +81,12 @@ async fn rebalance(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(code)
 }
 
-/// Whether its updates never run two tasks at once, as a move would. Outside stacks, stop-first is only the default.
+/// Whether its updates may be unable to run two tasks at once, as a move would. Outside stacks, stop-first is only the default.
 fn is_singleton(spec: &ServiceSpec) -> bool {
     let (mode, update) = (spec.mode.replicated.as_ref(), spec.update_config.as_ref());
     spec.labels.contains_key(COMPOSE)
         && mode.is_some_and(|mode| mode.replicas.unwrap_or(1) == 1)
-        && update.is_none_or(|update| update.order != "start-first")
+        && (spec.labels.contains_key(IF_SERVER) || update.is_none_or(|update| update.order != "start-first"))
 }
 
 fn print_plan(name: &str, plan: &RebalancePlan) {

@@ -10,6 +10,7 @@ use crate::volumes;
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, run_options};
 use shoal_node_core_host::task::addresses::has_fixed;
+use shoal_node_core_host::task::unpublished_ports::{IF_SERVER, serves_application};
 use shoal_node_core_host::task::volumes::keeps_data;
 use shoal_raft_objects::service::RestartCondition;
 use shoal_raft_objects::{Service, ServiceSpec, Task};
@@ -18,7 +19,8 @@ use shoal_raft_store::State;
 /// Whether the successor of `old` starts before that stops, if there is room for both.
 pub(crate) fn starts_first(state: &State, old: &Task) -> bool {
     state.service(&old.service_id).is_some_and(|service| {
-        let is_requested = update::UpdatePolicy::of(service).start_first
+        let may_be_singleton = service.spec.labels.contains_key(IF_SERVER) && !serves_application(old);
+        let is_requested = (update::UpdatePolicy::of(service).start_first && !may_be_singleton)
             || rebalance::handover(service).is_some_and(|handover| handover.old == old.id);
         (is_requested || overlaps_on_hung_disk(state, old) || overlaps_on_full_disk(state, old))
             && !has_fixed(&old.spec)

@@ -108,6 +108,42 @@ fn new_stateless_servers_start_their_successor_first() {
 }
 
 #[test]
+fn a_backend_starts_first_if_it_turns_out_to_be_a_server() {
+    let order = |cluster: &Cluster, file: &str| {
+        let stack = stack(file);
+        let steps = plan(&stack, cluster, &[], false).steps;
+        let step = steps.into_iter().find(|step| step.service.key == "a").unwrap();
+        let starts_first = step
+            .spec
+            .update_config
+            .is_some_and(|it| it.order == "start-first");
+        let is_conditional = step.spec.labels.contains_key("stack.start-first-if-server");
+        (starts_first, is_conditional, step.action)
+    };
+    let front = format!("front: {{image: a, {PORT}, depends_on: {{a: {{condition: service_started}}}}}}");
+    let explicit = "deploy: {update_config: {order: start-first}}";
+    for (file, starts_first, is_conditional) in [
+        (format!("a: {{image: a}}, {front}"), true, true),
+        ("a: {image: a, expose: ['80']}".to_owned(), true, true),
+        (format!("a: {{image: a, {PORT}}}, {front}"), true, false),
+        (format!("a: {{image: a, {explicit}}}, {front}"), true, false),
+        (format!("a: {{image: a, {DATA}}}, {front}"), false, false),
+        (format!("a: {{image: a}}, b: {{image: a, {PORT}}}"), false, false),
+    ] {
+        for (cluster, action) in [(cluster(), Action::Create), (deployed(&file), Action::Keep)] {
+            assert_eq!(
+                order(&cluster, &file),
+                (starts_first, is_conditional, action),
+                "{file}"
+            );
+        }
+    }
+    let published = deployed(&format!("a: {{image: a, {PORT}}}"));
+    assert_eq!(order(&published, "a: {image: a}"), (true, true, Action::Restart));
+    assert!(!order(&deployed("a: {image: a}"), &format!("a: {{image: a}}, {front}")).0);
+}
+
+#[test]
 fn a_rollback_follows_the_order_of_the_update() {
     let step = |cluster: &Cluster, keys: &str| {
         let stack = stack(&format!("a: {{image: a, {keys}}}"));

@@ -9,6 +9,15 @@ use shoal_raft_objects::Task;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+/// A service's label: its order `start-first` holds only for a task that [is an application's server](serves_application).
+/// It is outside `shoal.`, where an earlier manager would not know it.
+pub const IF_SERVER: &str = "stack.start-first-if-server";
+/// The defaults of databases, caches and brokers, whose clients two instances would divide.
+#[rustfmt::skip]
+const STORES: [u16; 23] = [
+    1433, 1521, 1883, 2181, 2379, 3306, 4150, 4222, 5432, 5672, 5701, 5984, 6379, 7687, 7700, 8123, 9042, 9092, 9200, 11211,
+    11300, 27017, 61616,
+];
 /// From here on, the kernel picks a port for a program that asks for any.
 const RANDOM_FIRST: u16 = 32768;
 /// The defaults of Delve, the JVM, debugpy and Node.js.
@@ -31,6 +40,12 @@ pub fn declared(container: &ContainerInspect) -> Option<BTreeSet<u16>> {
 pub fn served(listeners: &BTreeSet<SocketAddr>, declared: &BTreeSet<u16>) -> BTreeSet<u16> {
     let counts = |port: &u16| declared.contains(port) || (*port < RANDOM_FIRST && !DEBUGGERS.contains(port));
     open(listeners).filter(counts).take(REPORTED_MAX).collect()
+}
+
+/// Whether the task has shown that it is neither a scheduler or worker, which does not listen, nor a store.
+pub fn serves_application(task: &Task) -> bool {
+    let ports = task.status.served_ports.as_deref().unwrap_or_default();
+    !ports.is_empty() && !ports.iter().any(|port| STORES.contains(port))
 }
 
 /// What `old` has served, unless the update suggests that `new` is no server. A route has its own check.
@@ -153,6 +168,26 @@ mod tests {
             old.status.served_ports = Some(vec![8000]);
             assert_eq!(inherited(&old, &new) == [8000], is_held, "{command}, {expose}");
             assert!(inherited(&old, &Task::default()).is_empty());
+        }
+    }
+
+    #[test]
+    fn schedulers_and_stores_serve_no_application() {
+        for (ports, expected) in [
+            (None, false),
+            (Some(vec![]), false),
+            (Some(vec![6379]), false),
+            (Some(vec![4222, 8222]), false),
+            (Some(vec![8000]), true),
+        ] {
+            let mut task = Task::default();
+            task.status.served_ports = ports;
+            assert_eq!(
+                serves_application(&task),
+                expected,
+                "{:?}",
+                task.status.served_ports
+            );
         }
     }
 

@@ -125,6 +125,38 @@ services:
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_backend_starts_first_but_a_scheduler_and_a_cache_do_not() {
+    let file = r#"
+x-quick: &quick
+  image: IMAGE
+  stop_signal: SIGKILL
+  restart: always
+  deploy: {update_config: {monitor: 2s}, rollback_config: {monitor: 2s}}
+services:
+  front: {<<: *quick, command: httpd -f -p 80, ports: ["8102:80"], depends_on: [app, beat, cache]}
+  app: {<<: *quick, command: httpd -f -p 8000}
+  beat: {<<: *quick, command: sleep 999}
+  cache: {<<: *quick, command: httpd -f -p 6379}
+"#;
+    let c = Cluster::form(1, 0);
+    let p = Project::new(&c.hosts[0], "site", file);
+    p.expect(DEPLOY, 0, &[]);
+    for (name, command, stays) in [
+        ("app", "httpd -f -p 8000", true),
+        ("beat", "sleep 999", false),
+        ("cache", "httpd -f -p 6379", false),
+    ] {
+        let running = || p.docker(&format!("ps -q --filter name=site_{name}"));
+        let before = running();
+        p.edit("compose.yaml", command, "ls /missing");
+        p.expect(DEPLOY, 1, &["has returned"]);
+        assert_eq!(running() == before, stays, "{name}");
+        p.edit("compose.yaml", "ls /missing", command);
+    }
+}
+
+#[test]
 #[ignore = "waits for several slow starts: tests/run long stacks"]
 fn slow_versions_and_their_rollbacks_lose_no_visitor() {
     let c = Cluster::form(1, 0);

@@ -9,6 +9,7 @@ use crate::volumes::{Affinity, Binding, Replica, VolumeName, affinity, sources};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{Shared, VOLUME_AFFINITY, VOLUME_SHARED};
 use shoal_api_types::swarm::{ModeKind, VolumeFinding};
+use shoal_node_core_host::task::unpublished_ports::IF_SERVER;
 use shoal_raft_objects::{CopyState, NodeId, NodeState, ServiceSpec, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -39,6 +40,7 @@ impl Planner<'_> {
         let config = member.spec.update_config.as_ref();
         let starts_first = config.is_some_and(|config| config.order == "start-first");
         if starts_first
+            && !member.spec.labels.contains_key(IF_SERVER)
             && let Some(name) =
                 replica.exclusive_volume(&node.map(|node| node.id.clone()).unwrap_or_default())
         {
