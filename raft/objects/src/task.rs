@@ -94,6 +94,9 @@ pub struct TaskStatus {
     /// `FeatureLevel::V8`.
     #[serde(skip_serializing_if = "is_default")]
     pub served_ports: Option<Vec<u16>>,
+    /// It has responded to its route's HTTP probe without an error. Stored under the same condition.
+    #[serde(skip_serializing_if = "is_default")]
+    pub passed_probe: bool,
 }
 
 /// How a node's fetch for [`Task::next`] ended. Needs `FeatureLevel::V7`.
@@ -196,6 +199,12 @@ pub struct Task {
     /// Container ports that its predecessor served. Without a health check, it is not running until it is a server too.
     #[serde(skip_serializing_if = "is_default")]
     pub awaited_ports: Vec<u16>,
+    /// Its predecessor has passed the HTTP probe. Without a health check, it is not running until it does too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub awaits_probe: bool,
+    /// Where that predecessor responds to the probe, if it serves meanwhile.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub predecessor_address: Option<std::net::SocketAddrV4>,
     /// Its addresses on cluster networks, allocated before it gets a node.
     #[serde(skip_serializing_if = "is_default")]
     pub networks: Vec<Attachment>,

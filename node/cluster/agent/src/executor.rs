@@ -253,6 +253,12 @@ pub trait Executor: Send + Sync + 'static {
         let _ = (task, report);
     }
 
+    /// Whether the running container responds to its route's HTTP probe without an error. It may try for minutes.
+    async fn passes_probe(&self, task: &Task) -> bool {
+        let _ = task;
+        false
+    }
+
     /// Returns when it has ended, at once if it has ended already. A container that does not exist is an error.
     /// One that becomes unhealthy is stopped and has ended with an error.
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError>;

@@ -283,12 +283,22 @@ impl Runner {
                 shared.reporter.report(&task.id, &status);
             }
         };
+        let probe = async {
+            let has_passed = status.lock().passed_probe;
+            if !has_passed && shared.executor.passes_probe(task).await {
+                let mut status = status.lock();
+                status.passed_probe = true;
+                status.timestamp.0 = status.timestamp.0.wrapping_add(1);
+                shared.reporter.report(&task.id, &status);
+            }
+        };
+        let watch = async { tokio::join!(shared.executor.watch_ports(task, &report), probe) };
         let end = async {
             let mut end = shared.executor.wait(task);
             tokio::select! {
                 biased;
                 exit = &mut end => exit,
-                () = shared.executor.watch_ports(task, &report) => end.await,
+                _ = watch => end.await,
             }
         };
         Ok(self.unless_changed(Act::Wait, end).await??)

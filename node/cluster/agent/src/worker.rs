@@ -266,6 +266,7 @@ impl Worker {
             if status.state > task.status.state
                 || (task.next.is_some() && status.fetched != task.status.fetched)
                 || (status.served_ports.is_some() && status.served_ports != task.status.served_ports)
+                || (status.passed_probe && !task.status.passed_probe)
             {
                 self.shared.reporter.report(&task.id, &status);
             }

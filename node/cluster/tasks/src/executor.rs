@@ -181,6 +181,10 @@ impl Executor for TaskRunner {
         crate::listening::watch_served(self, task, report).await;
     }
 
+    async fn passes_probe(&self, task: &Task) -> bool {
+        crate::probe::passes(self, task).await
+    }
+
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError> {
         end::wait(self, task).await
     }

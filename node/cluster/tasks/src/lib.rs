@@ -24,6 +24,7 @@ mod networks;
 mod node_fault;
 mod plugin_tasks;
 mod prepare;
+mod probe;
 mod project_files;
 mod runner;
 mod start;

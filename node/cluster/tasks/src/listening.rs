@@ -23,11 +23,11 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Between two looks; longer each time.
 const LOOK_FIRST: Duration = Duration::from_millis(4);
 const LOOK_MAX: Duration = Duration::from_millis(100);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two handshakes, each of which a server without TLS logs.
 const HANDSHAKE_INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest time between two reports of a closed port, each of which is a write to the Raft log.
-const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+pub const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Between two looks at a running task that publishes no port or does not serve all; longer each time.
 const WATCH_FIRST: Duration = Duration::from_millis(250);
 const WATCH_MAX: Duration = Duration::from_secs(30);
@@ -324,7 +324,7 @@ async fn pause(began: Instant) {
 }
 
 /// The listening TCP sockets in the network namespace of a process. `None` once it is gone.
-async fn read_listeners(pid: i64) -> Option<BTreeSet<SocketAddr>> {
+pub async fn read_listeners(pid: i64) -> Option<BTreeSet<SocketAddr>> {
     let read = move |name| std::fs::read_to_string(format!("/proc/{pid}/net/{name}"));
     // A kernel without IPv6 lacks the second file.
     let both = move || {

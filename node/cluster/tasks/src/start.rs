@@ -3,7 +3,7 @@
 use crate::prepare::files;
 use crate::runner::{TaskRunner, fatal};
 use crate::status::{ports, status_of};
-use crate::{end, health, listening, network_owner, node_fault, plugin_tasks, volumes};
+use crate::{end, health, listening, network_owner, node_fault, plugin_tasks, probe, volumes};
 use shoal_api_backend::Class;
 use shoal_node_agent::{SecretsAndConfigs, Started, TaskError};
 use shoal_node_core_host::task::{run_options, shared_network, start};
@@ -92,7 +92,8 @@ pub(crate) async fn await_ready(
     let reachable = listening::await_reachable(runner, task, &container, report_delay);
     if !health::is_checked(&container) {
         listening::await_listening(task, container.state.pid).await;
-        if reachable.await || task.awaited_ports.is_empty() {
+        let serves = reachable.await && probe::await_passed(runner, task, &container, report_delay).await;
+        if serves || (task.awaited_ports.is_empty() && !task.awaits_probe) {
             return Ok(());
         }
         // It would get its predecessor's visitors for as long as it counted as running.

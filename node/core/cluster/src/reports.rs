@@ -33,6 +33,7 @@ impl Batch {
         status
             .served_ports
             .take_if(|_| !view.managers_support(FeatureLevel::V8));
+        status.passed_probe = status.passed_probe && view.managers_support(FeatureLevel::V8);
         if !is_news(view, node, task, &status) {
             return false;
         }

@@ -5,6 +5,7 @@ use super::proxies::proxy_nodes;
 use crate::allocator::leaves_gap;
 use crate::network_entries::is_avoided;
 use crate::task::is_desired;
+use shoal_node_core_host::task::http_probe;
 use shoal_node_core_host::task::routed_port::closed_port;
 use shoal_raft_objects::ingress_entry::{BackendEntry, BackendState};
 use shoal_raft_objects::labels;
@@ -17,6 +18,8 @@ pub fn backend(state: &State, task: &Task) -> Option<BackendEntry> {
     // A task that serves its first port is better than none, so one route with a wrong port does not take down the others.
     let closed = match task.status.state {
         TaskState::Running => None,
+        // So is one that fails its probe, since its other paths may work.
+        TaskState::Starting if http_probe::is_failing(&task.status.err) && !is_served(state, task) => None,
         TaskState::Starting => Some(closed_port(&task.status.err).filter(|closed| *closed != port)?),
         _ => return None,
     };
@@ -50,6 +53,13 @@ pub fn backend(state: &State, task: &Task) -> Option<BackendEntry> {
         },
         urgent: !is_desired(task) && leaves_gap(state, task),
     })
+}
+
+/// Whether another task takes the requests of its service.
+fn is_served(state: &State, task: &Task) -> bool {
+    state
+        .tasks_of_service(&task.service_id)
+        .any(|other| other.status.state == TaskState::Running && is_desired(other))
 }
 
 /// As the task's node has reported it.

@@ -5,13 +5,17 @@ use super::{is_serving, overlap};
 use crate::orchestrator::replica_tasks;
 use crate::task::by_age;
 use crate::{constraint, images, volumes};
-use shoal_node_core_host::task::routed_port::{is_watched, watched_ports};
+use shoal_api_types::labels::STACK_REVISION;
+use shoal_node_core_host::task::http_probe::Probe;
+use shoal_node_core_host::task::routed_port::{INTERIM, is_watched, watched_ports};
 use shoal_node_core_host::task::unpublished_ports;
 use shoal_raft_objects::labels::ServiceOptions;
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{FeatureLevel, PortConfig, Service, ServiceSpec, Task};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
+use std::net::SocketAddrV4;
+use std::sync::Arc;
 
 pub(crate) fn awaited_ports(state: &State, new: &Task) -> Vec<u16> {
     let service = state.service(&new.service_id);
@@ -32,13 +36,44 @@ pub(crate) fn awaited_ports(state: &State, new: &Task) -> Vec<u16> {
             _ => {}
         }
     }
-    // The listener may belong to a service that joins the task's network, and so starts only once the task runs.
-    let joins =
-        |other: &Service| volumes::network_owner(&other.spec.task_template) == Some(&service.spec.name);
-    match !ports.is_empty() && state.services().iter().any(|other| joins(other)) {
+    match !ports.is_empty() && is_joined(state, service) {
         true => Vec::new(),
         false => ports,
     }
+}
+
+/// The server may belong to a service that joins the task's network, and so starts only once the task runs.
+fn is_joined(state: &State, service: &Service) -> bool {
+    let joins =
+        |other: &Service| volumes::network_owner(&other.spec.task_template) == Some(&service.spec.name);
+    state.services().iter().any(|other| joins(other))
+}
+
+/// The task whose HTTP probe `new` has to pass too. A return must succeed even while a database is down.
+pub(crate) fn probed_predecessor(state: &State, new: &Task) -> Option<Arc<Task>> {
+    let service = state.service(&new.service_id).filter(|_| is_watched(new))?;
+    let others = replica_tasks(state, new).filter(|old| old.id != new.id);
+    let others: Vec<_> = others.map(|old| &**old).collect();
+    let old = predecessor(new, &others).filter(|old| inherits_probe(old, new))?;
+    let is_exempt = is_return(state, service, new) || is_joined(state, service);
+    let mut tasks = replica_tasks(state, new);
+    tasks.find(|task| !is_exempt && task.id == old.id).cloned()
+}
+
+fn inherits_probe(old: &Task, new: &Task) -> bool {
+    let path = |task: &Task| Probe::of(task).map(|probe| probe.path);
+    // Such a version may have routes that it is about to give up.
+    let revision = new.service.labels.get(STACK_REVISION);
+    let is_interim = revision.is_some_and(|label| label.contains(INTERIM));
+    old.status.passed_probe && !is_interim && path(old) == path(new)
+}
+
+/// Its HTTP port on the ingress network, if it serves until its successor is ready.
+pub(crate) fn serving_address(state: &State, old: &Task) -> Option<SocketAddrV4> {
+    let port = old.status.container.as_ref()?.http_port?;
+    let mut attachments = old.networks.iter();
+    let on = attachments.find(|on| state.network(&on.network).is_some_and(|own| own.spec.ingress))?;
+    (is_serving(old) && overlap::starts_first(state, old)).then_some(SocketAddrV4::new(on.address, port))
 }
 
 /// The warning for an update of a Compose service with ports, if a node of release 0.4 may run it.
@@ -85,21 +120,23 @@ fn is_served(state: &State, number: u16) -> bool {
     })
 }
 
-/// `others` are the replica's tasks. Attempts that never ran have no report, so their retries are held to the same ports.
-fn inherited(new: &Task, others: &[&Task], is_return: impl FnOnce() -> bool) -> Vec<u16> {
-    let reported = || {
-        others
-            .iter()
-            .copied()
-            .filter(|old| old.status.served_ports.is_some())
-    };
+/// The task of another version that `new` is compared with. `others` are the replica's tasks. Attempts that never ran have no
+/// report, so their retries are compared with the same task.
+fn predecessor<'a>(new: &Task, others: &[&'a Task]) -> Option<&'a Task> {
     let serving = others.iter().copied().find(|old| is_serving(old));
-    let Some(old) = serving.or_else(|| reported().max_by(|a, b| by_age(a, b))) else {
+    let reported = others.iter().copied().filter(|old| has_report(old));
+    let old = serving.or_else(|| reported.max_by(|a, b| by_age(a, b)))?;
+    (!is_same_version(old, new) || old.spec.force_update != new.spec.force_update).then_some(old)
+}
+
+fn has_report(task: &Task) -> bool {
+    task.status.served_ports.is_some()
+}
+
+fn inherited(new: &Task, others: &[&Task], is_return: impl FnOnce() -> bool) -> Vec<u16> {
+    let Some(old) = predecessor(new, others) else {
         return Vec::new();
     };
-    if is_same_version(old, new) && old.spec.force_update == new.spec.force_update {
-        return Vec::new();
-    }
     let serves = |task: &Task, port: u16| {
         let mut served = task.status.served_ports.iter().flatten();
         served.any(|own| *own == port)
@@ -118,7 +155,10 @@ fn inherited(new: &Task, others: &[&Task], is_return: impl FnOnce() -> bool) -> 
         ports = unpublished_ports::inherited(old, new);
     }
     // An earlier version cannot be asked for a port that only a later one has opened.
-    let own = reported().filter(|own| is_same_version(own, new));
+    let own = others
+        .iter()
+        .copied()
+        .filter(|own| has_report(own) && is_same_version(own, new));
     match own.max_by(|a, b| by_age(a, b)) {
         Some(own) => ports.retain(|port| serves(own, *port)),
         None if !ports.is_empty() && is_return() => ports.clear(),
@@ -152,9 +192,8 @@ fn is_return(state: &State, service: &Service, new: &Task) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_api_types::labels::COMPOSE;
+    use shoal_api_types::labels::{COMPOSE, HTTP_HOST, HTTP_PATH};
     use shoal_raft_objects::TaskState::{self, Failed, Pending, Running, Shutdown};
-    use std::sync::Arc;
 
     const NONE: [u16; 0] = [];
 
@@ -217,6 +256,21 @@ mod tests {
         assert_eq!(inherited(&new, &[&site], || false), [80]);
         let worker = task(1, "v1", Running, Some(&[]));
         assert_eq!(inherited(&new, &[&worker], || false), NONE);
+    }
+
+    #[test]
+    fn a_successor_inherits_only_a_probe_that_was_passed() {
+        let (mut old, mut new) = (task(1, "v1", Running, Some(&[80])), task(9, "v2", Pending, None));
+        for task in [&mut old, &mut new] {
+            task.service
+                .labels
+                .insert(HTTP_HOST.into(), "shop.example".into());
+        }
+        assert!(!inherits_probe(&old, &new));
+        old.status.passed_probe = true;
+        assert!(inherits_probe(&old, &new));
+        new.service.labels.insert(HTTP_PATH.into(), "/api".into());
+        assert!(!inherits_probe(&old, &new));
     }
 
     #[test]

@@ -397,6 +397,9 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node, 
     task.volume_versions = standby::tasks::versions(draft.state(), &task);
     task.backup_counts = data::reverted::required(draft.state(), &task);
     task.awaited_ports = replacement::awaited_ports(draft.state(), &task);
+    let probed = replacement::probed_predecessor(draft.state(), &task);
+    task.awaits_probe = probed.is_some();
+    task.predecessor_address = probed.and_then(|old| replacement::serving_address(draft.state(), &old));
     task.existing_volumes = volumes::records::claim(draft, &task);
     memory.fleet.occupy(&task);
     draft.update_task(task);

@@ -7,6 +7,7 @@ mod container;
 mod files;
 pub mod generic;
 mod host_config;
+pub mod http_probe;
 pub mod local_restart;
 pub mod restart_rules;
 pub mod routed_port;

@@ -1,4 +1,4 @@
-//! Updates of a service that has published or unpublished ports and no route.
+//! Updates of a service that is judged by what its predecessor served: ports, or the probe of its route.
 
 use super::{DEPLOY, Project};
 use shoal_tests_cluster::{Cluster, IMAGE};
@@ -88,6 +88,53 @@ fn a_version_that_never_listens_fails_beside_the_working_one() {
     p.edit("compose.yaml", ": 9s", ": 60s");
     p.edit("compose.yaml", r#""8102:3000", "9229:9229""#, "");
     p.expect(DEPLOY, 0, &[]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_routed_version_that_responds_with_errors_fails_unless_its_predecessor_did() {
+    let file = r#"
+services:
+  web:
+    image: IMAGE
+    command: sh -c "echo $$FIRST > /status; (sleep 2; echo $$LATER > /status) & exec httpd -f -p 3000 -h /www"
+    environment: {FIRST: 500, LATER: 500}
+    configs: [{source: page, target: /www/cgi-bin/page, mode: 0555}]
+    stop_signal: SIGKILL
+    x-shoal: {http: {host: shop.lan, path: /cgi-bin/page, port: 3000, tls: "off"}}
+    deploy:
+      update_config: {order: start-first, monitor: 2s}
+      rollback_config: {monitor: 300ms}
+      labels: {shoal.update.progress-deadline: 60s}
+configs:
+  page:
+    content: |
+      #!/bin/sh
+      printf 'HTTP/1.0 %s X\r\n\r\n' $$(cat /status)
+"#;
+    let c = Cluster::form(1, 0);
+    crate::ingress_process::enable(&c.hosts[0], serde_json::json!({}));
+    let p = Project::new(&c.hosts[0], "probed", file);
+    let edit = |old, new| p.edit("compose.yaml", old, new);
+    p.expect(DEPLOY, 0, &[]);
+    edit("LATER: 500", "LATER: 502");
+    p.expect(DEPLOY, 0, &[]);
+    edit("FIRST: 500, LATER: 502", "FIRST: 200, LATER: 200");
+    p.expect(DEPLOY, 0, &[]);
+    edit("FIRST: 200", "FIRST: 503");
+    p.expect(DEPLOY, 0, &[]);
+
+    let good = p.docker("ps -q -f name=probed_web");
+    edit("FIRST: 503, LATER: 200", "FIRST: 500, LATER: 500");
+    edit("60s", "9s");
+    p.expect(
+        DEPLOY,
+        1,
+        &["status 500 for GET /cgi-bin/page", "has returned to revision 4"],
+    );
+    let running = p.docker("ps -q -f name=probed_web");
+    assert!(good.lines().any(|id| running.contains(id)), "{good} has stopped");
+    crate::ingress_process::await_page(p.host, "http://shop.lan/cgi-bin/page");
 }
 
 #[test]
