@@ -3,7 +3,7 @@
 use crate::records::{contents, is_live, share_data};
 use crate::sets::Mount;
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{EMPTY_VERSION, RestoreData, Source, SourceKind, StoredSnapshot};
+use shoal_api_types::backup::{EMPTY_VERSION, KeptCopy, RestoreData, Source, SourceKind, StoredSnapshot};
 use std::path::{Component, Path};
 
 /// Refuses options that exclude each other.
@@ -196,10 +196,77 @@ pub fn is_other_name(source: &Source, other: &Source) -> bool {
         && share_data(source, other)
 }
 
+/// Whether `other` has backups of all of a service's data from a time when the service had another name.
+pub fn is_former_name(source: &Source, other: &Source) -> bool {
+    let (x, y) = (&source.subject, &other.subject);
+    // An anonymous volume is named after its service.
+    let is_anonymous = |item: &str| x.members.iter().any(|own| item.starts_with(&format!("{own}.")));
+    x.kind == SourceKind::Service
+        && is_live(source)
+        && source.last.is_some()
+        && !(is_live(other) || other.awaits_approval() || x.dump || y.dump)
+        && (&source.target, &x.stack) == (&other.target, &y.stack)
+        // Outside a stack, a volume of the same name on another node is unrelated.
+        && (!x.stack.is_empty() || x.node_id == y.node_id)
+        && share_data(source, other)
+        && contents(x).all(|item| is_anonymous(item) || contents(y).any(|old| old == item))
+}
+
+/// The one of `all` that continues `former` under the service's present name.
+pub fn present_name<'a>(all: &'a [Source], former: &Source) -> Option<&'a Source> {
+    all.iter().find(|source| is_former_name(source, former))
+}
+
+/// The id of one node's copies of a kept version. Nodes that set data aside in the same second give it the same id.
+pub fn kept_id_on(version: &str, node: &str) -> String {
+    format!("{version}@{node}")
+}
+
+/// The time of a kept version, and the node if the id is from [`kept_id_on`].
+pub fn parse_kept_id(id: &str) -> Option<(i64, Option<&str>)> {
+    let (version, node) = id
+        .split_once('@')
+        .map_or((id, None), |(version, node)| (version, Some(node)));
+    Some((KeptCopy::parse_version(version)?, node))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_api_types::backup::run_tag;
+    use shoal_api_types::backup::{GoodBackup, Subject, run_tag};
+
+    #[test]
+    fn a_former_name_has_all_of_a_services_data() {
+        let source = |owner: &str, active, volumes: &[&str]| Source {
+            name: format!("{owner}.1"),
+            subject: Subject {
+                kind: SourceKind::Service,
+                owner: owner.into(),
+                slot: 1,
+                members: vec![owner.into()],
+                stack: "s".into(),
+                volumes: volumes.iter().map(|name| (*name).to_owned()).collect(),
+                ..Subject::default()
+            },
+            active,
+            last: Some(GoodBackup::default()),
+            ..Source::default()
+        };
+        let db = source("s_db", true, &["s_a", "s_b", "s_db.1.tmp-0123abcd"]);
+        let mut former = source("s_pg", false, &["s_a", "s_b"]);
+        assert!(is_former_name(&db, &former) && !is_former_name(&former, &db));
+        assert!(!is_former_name(&db, &source("s_pg", false, &["s_a"])));
+        assert!(!is_former_name(&db, &source("s_pg", true, &["s_a", "s_b"])));
+        former.subject.slot = 2;
+        assert!(!is_former_name(&db, &former));
+    }
+
+    #[test]
+    fn a_kept_id_may_name_a_node() {
+        assert_eq!(parse_kept_id("kept-5"), Some((5, None)));
+        assert_eq!(parse_kept_id(&kept_id_on("kept-5", "a")), Some((5, Some("a"))));
+        assert_eq!(parse_kept_id("5@a"), None);
+    }
 
     #[test]
     fn a_time_never_splits_a_run() {

@@ -1,7 +1,7 @@
 //! Chooses a version for each data set: a snapshot, a standby's copy or a kept one.
 
 use super::Order;
-use super::meaning::{Holder, has, items};
+use super::meaning::{Holder, Meaning, has, items};
 use super::predecessor::{is_member, passed_over};
 use crate::Scheduler;
 use crate::progress::Progress;
@@ -59,7 +59,8 @@ impl Choices {
                 .subjects()
                 .any(|(own, subject)| own == name && is_member(record, subject))
         };
-        self.chosen.retain(|choice| is_other(&choice.name));
+        self.chosen
+            .retain(|choice| is_other(&choice.name) && !is_member(record, &choice.subject));
         self.unavailable.retain(|(name, _)| is_other(name));
         if is_covered {
             self.failed.retain(|(name, _)| is_other(name));
@@ -108,10 +109,11 @@ impl Scheduler {
     ) -> Result<Choices> {
         let (request, mut choices) = (&order.request, Choices::default());
         let is_newest = request.version.is_empty() && request.at.is_none();
-        if let Some(until) = KeptCopy::parse_version(&request.version) {
+        if let Some((until, node)) = restoring::parse_kept_id(&request.version) {
             choices.chosen = of_kept(
-                order,
-                self.kept_version(&request.name, &order.meaning, until).await?,
+                &order.meaning,
+                self.kept_version(&request.name, &order.meaning, until, node)
+                    .await?,
             )?;
         } else if request.version == EMPTY_VERSION {
             choices.chosen = of_empty(order)?;
@@ -304,7 +306,8 @@ fn of_empty(order: &Order) -> Result<Vec<Choice>> {
     }
 }
 
-fn of_kept(order: &Order, mut copies: Vec<KeptCopy>) -> Result<Vec<Choice>> {
+/// Fails with a conflict if the copies are different versions of one set.
+pub(super) fn of_kept(meaning: &Meaning, mut copies: Vec<KeptCopy>) -> Result<Vec<Choice>> {
     // A standby's or an outdated copy may have the same time as the live data, which is newer.
     let rank = |copy: &KeptCopy| (!copy.reason.is_empty(), copy.reason != KeptCopy::OUTDATED);
     let best = copies.iter().map(rank).max();
@@ -319,8 +322,7 @@ fn of_kept(order: &Order, mut copies: Vec<KeptCopy>) -> Result<Vec<Choice>> {
                         .iter()
                         .any(|other| other.name == copy.name && other.node_id == subject.node_id))
         };
-        let mut owners: Vec<_> = order
-            .meaning
+        let mut owners: Vec<_> = meaning
             .subjects()
             .filter(|(_, subject)| has(subject, &copy.name) && may_own(subject))
             .collect();
@@ -351,9 +353,14 @@ fn of_kept(order: &Order, mut copies: Vec<KeptCopy>) -> Result<Vec<Choice>> {
             .find(|choice| choice.name == name && choice.subject == subject)
         {
             Some(choice) if choice.node != copy.node_id => {
+                let rivals = copies
+                    .iter()
+                    .filter(|other| other.name == copy.name || choice.items.contains(&other.name));
+                let ids =
+                    BTreeSet::from_iter(rivals.map(|one| restoring::kept_id_on(&one.version(), &one.node)));
                 return Err(Error::conflict(format!(
-                    "several nodes have this version of {name}: remove the unwanted one, such as with `shoal volume rm --force {}/{}`",
-                    copy.node, copy.location
+                    "several nodes have kept data of {name} at that time, and it may differ: use --version {}",
+                    Vec::from_iter(ids).join(" or ")
                 )));
             }
             Some(choice) => choice.items.push(copy.name.clone()),

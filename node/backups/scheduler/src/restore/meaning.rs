@@ -1,10 +1,11 @@
 //! The data that a user's name means, and its kept versions.
 
+use super::choice::of_kept;
 use super::running::key;
 use crate::Scheduler;
 use crate::store::select;
 use futures_util::{StreamExt, stream};
-use shoal_api_backend::{ClusterNode, Error, Result};
+use shoal_api_backend::{Class, ClusterNode, Error, Result};
 use shoal_api_types::backup::{
     Job, JobError, JobReport, KeptCopy, Operation, RemoveKept, RestoreData, Source, SourceKind, Subject,
     VersionJob,
@@ -12,7 +13,7 @@ use shoal_api_types::backup::{
 use shoal_api_types::container::ContainerInspect;
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::sets::Mount;
-use shoal_node_core_backup::{records, services};
+use shoal_node_core_backup::{records, restoring, services};
 use shoal_node_core_cluster::data::{self, DataSet};
 use shoal_raft_objects::FeatureLevel;
 use std::time::Duration;
@@ -244,14 +245,17 @@ impl Scheduler {
         Ok(report.versions.kept.into_iter().map(placed).collect())
     }
 
-    /// At least one copy. Fails if a node that may have a part of the version does not respond.
+    /// At least one copy. Fails if a node that may have a part of the version does not respond. `only` names the one node to ask.
     pub(super) async fn kept_version(
         &self,
         name: &str,
         meaning: &Meaning,
         until: i64,
+        only: Option<&str>,
     ) -> Result<Vec<KeptCopy>> {
-        let requests = stream::iter(self.nodes()).map(|node| async move {
+        let mut nodes = self.nodes();
+        nodes.retain(|node| only.is_none_or(|only| only == node.name || only == node.id));
+        let requests = stream::iter(nodes).map(|node| async move {
             let listed = tokio::time::timeout(LIST_TIMEOUT, self.kept_on(&node)).await;
             (listed.ok().and_then(Result::ok), node)
         });
@@ -282,12 +286,18 @@ impl Scheduler {
     }
 
     pub(crate) async fn remove_version(&self, request: RemoveKept) -> Result<Vec<KeptCopy>> {
-        let until = KeptCopy::parse_version(&request.version).filter(|_| !request.name.is_empty()).ok_or_else(|| {
+        let (until, node) = restoring::parse_kept_id(&request.version).filter(|_| !request.name.is_empty()).ok_or_else(|| {
             Error::invalid("give a name and a kept version, as `shoal data ls NAME` lists it; snapshots expire by shoal.backup.keep")
         })?;
-        let copies = self
-            .kept_version(&request.name, &self.meaning(&request.name).await?, until)
-            .await?;
+        let meaning = self.meaning(&request.name).await?;
+        let copies = self.kept_version(&request.name, &meaning, until, node).await?;
+        // An id that a restore finds ambiguous must not delete both versions.
+        if let Some(error) = of_kept(&meaning, copies.clone())
+            .err()
+            .filter(|error| error.class == Class::Conflict)
+        {
+            return Err(error);
+        }
         for copy in &copies {
             let job = VersionJob::RemoveKept {
                 until,

@@ -8,7 +8,7 @@ use crate::progress::Progress;
 use shoal_api_backend::Result;
 use shoal_api_types::backup::{Source, SourceKind};
 use shoal_api_types::event::STACK;
-use shoal_node_core_backup::services;
+use shoal_node_core_backup::{restoring, services};
 use std::path::Path;
 
 impl Scheduler {
@@ -36,10 +36,11 @@ impl Scheduler {
             let subject = &mut choice.subject;
             let stays = nodes.iter().any(|node| node.id == subject.node_id && !node.down)
                 && order.node.as_ref().is_none_or(|node| node.id == subject.node_id);
-            let is_live = choice
-                .backup
-                .as_ref()
-                .is_some_and(|backup| backup.source.active && !backup.source.awaits_restore);
+            let is_live = choice.backup.as_ref().is_some_and(|backup| {
+                let source =
+                    restoring::present_name(&order.meaning.sources, &backup.source).unwrap_or(&backup.source);
+                source.active && !source.awaits_restore
+            });
             // `backup restore` has always restored the whole group of a stack's own source.
             let is_whole = !order.is_managed && (order.meaning.stack.is_none() || subject.stack == *stack);
             if subject.kind != SourceKind::Service || !stays || !is_live || is_whole {

@@ -73,11 +73,12 @@ impl Scheduler {
         renamed.retain(|other| {
             let time = |source: &Source| source.last.as_ref().map(|last| last.time);
             let continues = |source: &Source| {
-                (restoring::is_other_name(source, other) || restoring::is_predecessor(source, other))
+                let was_container =
+                    restoring::is_other_name(source, other) || restoring::is_predecessor(source, other);
+                ((order.is_managed && was_container) || restoring::is_former_name(source, other))
                     && (version.is_some() || request.at.is_some() || time(other) > time(source))
             };
-            order.is_managed
-                && !request.name.contains('/')
+            !request.name.contains('/')
                 && searched.iter().any(continues)
                 && !searched.iter().any(|source| records::is_same(source, other))
         });
@@ -192,6 +193,10 @@ impl Scheduler {
                 progress.report(&series.source.name, warning);
             }
             let mut choice = of_snapshot(series, snapshot);
+            // The node, the constraints and the standby are those of the service as it is now.
+            if let Some(present) = restoring::present_name(meant, &series.source) {
+                choice.subject = present.subject.clone();
+            }
             choice.items.retain(|item| {
                 !choices
                     .chosen

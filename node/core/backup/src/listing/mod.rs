@@ -10,7 +10,7 @@ mod unused;
 use crate::coverage;
 use crate::records::{contents, is_same};
 use crate::sets::{Set, below};
-use crate::{retention, services};
+use crate::{restoring, retention, services};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
     DUMP_ITEM, DataProtection, DataStatus, KeptCopy, ListedKind, ListedVersion, STANDBY_VERSION, Source,
@@ -210,6 +210,7 @@ impl Entry {
     /// `read` returns the snapshots of a source's repository. Without them, only the last good one is listed.
     pub fn finish<'a>(self, read: impl Fn(&Source) -> Option<&'a [StoredSnapshot]>) -> DataStatus {
         let mut status = self.status;
+        tell_kept_apart(&mut status.versions);
         for source in &self.sources {
             let version = |id: &str, time: Timestamp, bytes: u64| ListedVersion {
                 id: id.into(),
@@ -245,6 +246,16 @@ impl Entry {
             .versions
             .sort_by_key(|version| version.time.map(|time| Reverse(time.unix_nanos())));
         status
+    }
+}
+
+/// Adds the node to the ids that several of a set's kept versions have.
+fn tell_kept_apart(versions: &mut [ListedVersion]) {
+    let ids = Vec::from_iter(versions.iter().map(|version| version.id.clone()));
+    for version in versions {
+        if version.kind == ListedKind::Kept && ids.iter().filter(|id| **id == version.id).count() > 1 {
+            version.id = restoring::kept_id_on(&version.id, &version.location);
+        }
     }
 }
 

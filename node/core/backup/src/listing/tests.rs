@@ -77,6 +77,27 @@ fn every_version_is_listed_with_its_data() {
 }
 
 #[test]
+fn kept_versions_of_the_same_second_have_distinct_ids() {
+    let kept = |node: &str, until: i64| KeptCopy {
+        name: "data".into(),
+        node: node.into(),
+        until,
+        ..KeptCopy::default()
+    };
+    let mut db = container("db", "data");
+    db.kind = SourceKind::Service;
+    let facts = Facts {
+        containers: vec![db],
+        kept: vec![kept("b", 5), kept("c", 5), kept("c", 2)],
+        ..Facts::default()
+    };
+    assert_eq!(
+        listed(&facts, "db"),
+        ["db unprotected: live kept-5@b kept-5@c kept-2"]
+    );
+}
+
+#[test]
 fn only_a_whole_and_current_backup_protects() {
     let db = container("db", "data");
     let mut facts = Facts {

@@ -329,6 +329,35 @@ fn a_rename_back_keeps_a_label_that_was_added_meanwhile() {
 
 #[test]
 #[ignore = "slow: tests/run long data"]
+fn a_restore_after_a_rename_back_takes_the_newest_snapshot() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    add_target(host, c.world.dir());
+    shoal(host, "backup target update --default store", 0, &[]);
+    let app = Project::new(host, "app", &file("data: ", &[("db", "data:/d")]));
+    for (service, next, text) in [("db", "pg", "older"), ("pg", "db", "newer")] {
+        app.expect(&format!("{DEPLOY} --prune"), 0, &[]);
+        shoal(host, &format!("service scale app_{service}=1"), 0, &[]);
+        sh(
+            host,
+            &format!("exec app_{service}.1"),
+            &format!("echo {text} >/d/f"),
+        );
+        shoal(host, "backup run app", 0, &[]);
+        shoal(host, &format!("service scale app_{service}=0"), 0, &[]);
+        app.edit("compose.yaml", &format!("  {service}:"), &format!("  {next}:"));
+    }
+    app.expect(&format!("{DEPLOY} --prune"), 0, &[]);
+    shoal(host, "service scale app_db=1", 0, &[]);
+    for name in ["app_db", "app"] {
+        sh(host, "exec app_db.1", "echo damaged >/d/f");
+        shoal(host, &format!("data restore {name}"), 0, &[]);
+        assert_eq!(ok(host, "exec app_db.1 cat /d/f"), "newer");
+    }
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
 fn a_second_replica_or_a_double_rename_needs_confirmation() {
     let c = Cluster::form(1, 0);
     let host = &c.hosts[0];

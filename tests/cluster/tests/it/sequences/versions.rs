@@ -75,6 +75,8 @@ impl Operator<'_> {
         let options = self
             .output
             .lines()
+            // The restore prints the id without a node.
+            .filter_map(|id| id.split('@').next())
             .find(is_way_back)
             .map(|id| format!("--version {id}"));
         self.require(options.is_some(), "the replaced data is not listed")?;
