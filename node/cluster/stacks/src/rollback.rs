@@ -12,7 +12,7 @@ use shoal_api_types::swarm::{
 };
 use shoal_node_core_compose::history::{Target, is_common};
 use shoal_node_core_compose::restore::{self as decide, Restoration};
-use shoal_node_core_compose::{Live, confirmed, differences, removal, volumes, waves};
+use shoal_node_core_compose::{Live, confirmed, differences, earlier_data, removal, volumes, waves};
 use std::collections::BTreeSet;
 
 pub struct Rollback<'a> {
@@ -92,6 +92,11 @@ impl Applier<'_> {
                     failure.error += &format!(
                         "\nThe earlier version does not work, and may refuse newer data. `shoal stack ps {stack}` shows what runs now\n\
                          `shoal stack rollback --to {good} {stack}` returns to the last revision that worked"
+                    );
+                    let restore = format!("shoal data restore {stack} --at TIME");
+                    failure.error += &format!(
+                        "\nTo give the earlier version its data instead, choose a TIME before revision {good} from `shoal data ls {stack}`:{}",
+                        earlier_data::steps(stack, &restore, number)
                     );
                 }
                 (RevisionOutcome::Failed, failure)

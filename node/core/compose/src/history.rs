@@ -395,11 +395,11 @@ pub fn expire(revisions: &mut Vec<Revision>) {
     revisions.reverse();
 }
 
-fn is_good(revision: &Revision) -> bool {
+pub(crate) fn is_good(revision: &Revision) -> bool {
     revision.outcome == RevisionOutcome::Succeeded && !revision.services.is_empty()
 }
 
-fn serves_good(newest: &Revision) -> bool {
+pub(crate) fn serves_good(newest: &Revision) -> bool {
     matches!(
         newest.outcome,
         RevisionOutcome::Succeeded | RevisionOutcome::Returned

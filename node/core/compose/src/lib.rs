@@ -13,6 +13,7 @@ mod conflicts;
 pub mod diff;
 pub mod differences;
 mod document;
+pub mod earlier_data;
 pub mod first_run;
 pub mod fit;
 mod handover;

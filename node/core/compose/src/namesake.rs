@@ -153,7 +153,7 @@ fn changes_login(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 }
 
 /// The names of the variables that get another value.
-fn changed_login<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> BTreeSet<&'a str> {
+pub(crate) fn changed_login<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> BTreeSet<&'a str> {
     let differs = |name: &str, had: &str| login(new).any(|(own, value)| own == name && value != had);
     login(old)
         .filter_map(|(name, had)| differs(name, had).then_some(name))

@@ -51,6 +51,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-backups-jobs",
             "node-core-backup",
             "node-core-cluster",
+            "node-core-compose",
             "node-membership",
             "node-os",
         ],

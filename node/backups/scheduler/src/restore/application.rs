@@ -12,11 +12,12 @@ use shoal_api_types::backup::{RestorePlan, RestoreStep, SourceKind};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::{BACKUP_EXCLUDE, ServiceOptions, allows_partial, is_disposable};
 use shoal_api_types::swarm::PromoteRequest;
-use shoal_node_core_backup::dumps;
+use shoal_node_core_backup::{dumps, restoring};
 use shoal_node_core_cluster::volumes::restore::{Restore, lost};
 use shoal_node_core_cluster::volumes::{records, restore_hold};
+use shoal_node_core_compose::earlier_data::{self, Mismatch};
 use shoal_raft_objects::standby::Phase;
-use shoal_raft_objects::{BackupTarget, Service, TaskState};
+use shoal_raft_objects::{BackupTarget, Revision, Service, ServiceVersion, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -111,6 +112,41 @@ pub(super) fn warn_of_mismatch(order: &Order, chosen: &[Choice], progress: &Prog
         }
     }
     omitted
+}
+
+/// The stack, and what was deployed in it after the oldest of the chosen versions.
+fn later_deploy<'a>(state: &State, order: &Order, chosen: &'a [Choice]) -> Option<(&'a str, Mismatch)> {
+    let whole = chosen
+        .iter()
+        .filter(|choice| order.stops() && choice.path.is_empty());
+    let oldest = whole.min_by_key(|choice| choice.time)?;
+    let stack = oldest.subject.stack.as_str();
+    let stored = state.revisions().named(stack).filter(|it| it.stack == stack);
+    let mut revisions: Vec<Revision> = stored.map(|it| Revision::clone(it)).collect();
+    revisions.sort_by_key(|revision| revision.number);
+    let now = Vec::from_iter(services_of(state, stack).iter().map(|service| ServiceVersion {
+        spec: service.spec.clone(),
+        image: service.image.clone(),
+        ..ServiceVersion::default()
+    }));
+    let saved = Time(i64::try_from(oldest.time.unix_nanos()).ok()?);
+    Some((stack, earlier_data::mismatch(&revisions, &now, saved)?))
+}
+
+/// Says, before anything changes, that services would start on data from before their image or login.
+pub(super) fn warn_of_later_deploy(state: &State, order: &Order, chosen: &[Choice], progress: &Progress) {
+    if let Some((stack, Mismatch { changes, number })) = later_deploy(state, order, chosen)
+        && services_of(state, stack).iter().any(|service| !service.stopped)
+    {
+        let steps = earlier_data::steps(stack, &restoring::command(&order.request), number);
+        progress.report(
+            &order.request.name,
+            format!(
+                "WARNING: a deploy has changed {changes} since this version. A newer image may migrate the restored data at once, \
+                 and a restored database has its old login. To undo the deploy too, use this order:{steps}"
+            ),
+        );
+    }
 }
 
 impl Scheduler {
@@ -378,9 +414,16 @@ impl Scheduler {
             .services()
             .iter()
             .filter(|service| service.stopped && outcome.started.contains(&service.spec.name));
+        let mut advice = "{} was stopped before, and stays stopped until `shoal service start`".to_owned();
+        if let Some((_, Mismatch { changes, number })) = later_deploy(&state, order, chosen) {
+            advice += &format!(
+                ". A deploy has changed {changes} since this version. To start without that change, run instead:\n  {}",
+                earlier_data::last_step(stack, number)
+            );
+        }
         warn(
             stopped.map(|service| service.spec.name.clone()).collect(),
-            "{} was stopped before, and stays stopped until `shoal service start`",
+            &advice,
         );
         // As a migration that the restored schema lacks.
         let later = jobs.iter().filter(|job| {

@@ -197,6 +197,7 @@ impl Scheduler {
         } = self.choose(order, progress).await?;
         progress.conclude("restore", failed)?;
         application::warn_of_mismatch(order, &chosen, progress);
+        application::warn_of_later_deploy(&self.state()?.unwrap_or_default(), order, &chosen, progress);
         for choice in &chosen {
             self.fill(
                 order,
@@ -271,6 +272,7 @@ impl Scheduler {
             return progress.conclude("restore", failed).map(|()| outcome);
         }
         outcome.omitted = application::warn_of_mismatch(order, &chosen, progress);
+        application::warn_of_later_deploy(&self.state()?.unwrap_or_default(), order, &chosen, progress);
         outcome.lacked = self.lacked_volumes(order, &chosen)?;
         for batch in chosen.chunks(if order.is_managed { usize::MAX } else { 1 }) {
             if let Err(error) = Box::pin(self.restore_together(order, batch, &mut outcome, progress)).await {

@@ -2,10 +2,12 @@
 
 use super::records;
 use crate::orchestrator::stopping;
+use crate::replacement::version::after_stop;
 use crate::task::{by_age, is_on_lost_node, is_over, is_wanted, occupies, was_stopped};
 use shoal_api_types::backup::{RestoreHold, RestorePlan, RestoreStep, SourceKind};
 use shoal_api_types::swarm::{ModeKind, ServiceCommand};
 use shoal_node_core_host::data::host_path;
+use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Availability, NodeId, Now, Service, Task, TaskState, Write};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -130,13 +132,27 @@ fn covers(new: &RestorePlan, old: &RestorePlan) -> bool {
 pub fn release(state: &State, id: i64, starts: bool) -> Vec<Write> {
     let own = held(state).filter(|(_, hold)| hold.plan.id == id);
     own.map(|(service, hold)| {
-        update(Service {
+        let mut next = Service {
             stopped: hold.stays_stopped || !starts,
             restoring: None,
             ..service.clone()
-        })
+        };
+        // It failed on other data. If it fails on this too, its tasks show that.
+        if !next.stopped && !hold.plan.steps.is_empty() && starts_paused_rollback(state, service) {
+            (next.update_status, next.on_trial) = (None, false);
+        }
+        update(next)
     })
     .collect()
+}
+
+/// Whether its rollback has paused, and all replicas will start in that rollback's version.
+fn starts_paused_rollback(state: &State, service: &Service) -> bool {
+    let status = service.update_status.as_ref();
+    status.is_some_and(|status| status.state == UpdateState::RollbackPaused)
+        && state
+            .tasks_of_service(&service.id)
+            .all(|task| after_stop(state, service, task).is_none())
 }
 
 /// Records why the plan could not be finished.

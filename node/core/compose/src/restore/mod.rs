@@ -73,8 +73,13 @@ pub fn rollback<'a>(
     let (is_good, target) = (target.number.is_some(), &target.services[..]);
     let mut plan = Restoration::default();
     let (mut earlier, mut stalled, mut added) = (Vec::new(), Vec::new(), Vec::new());
+    // A failed rollback is repeated after a restore, for which the whole stack was stopped.
+    let is_down = live.iter().all(|now| now.service.stopped);
     for now in live {
-        let is_stalled = || is_held(&now.service) || (!now.service.stopped && is_paused(&now.service));
+        let is_stalled = || match now.service.stopped {
+            true => is_down && update_state(&now.service).ends_with("paused"),
+            false => is_held(&now.service) || is_paused(&now.service),
+        };
         match find(target, now.name()).map(|version| spec_for(now, version)) {
             Some(Some(spec)) => earlier.push((&now.service, spec)),
             Some(None) if is_good && is_deployer && is_stalled() => stalled.push(now),

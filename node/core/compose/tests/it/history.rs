@@ -7,8 +7,8 @@ use serde_json::{Value, from_value, json};
 use shoal_api_types::swarm::RevisionOutcome::{self, *};
 use shoal_api_types::swarm::{RevisionKind, Service, Task};
 use shoal_node_core_compose::restore::{self, Failure, Restoration};
-use shoal_node_core_compose::{Live, history};
-use shoal_raft_objects::{ResolvedImage, Revision, ServiceImage, ServiceVersion, image_of};
+use shoal_node_core_compose::{Live, earlier_data, history};
+use shoal_raft_objects::{ResolvedImage, Revision, ServiceImage, ServiceVersion, Time, image_of};
 use std::sync::Arc;
 
 fn service(name: &str, image: &str, mode: Value, mounts: Value) -> Live {
@@ -212,4 +212,55 @@ fn a_moved_tag_returns_by_its_digest() {
     assert_eq!(plan(resolved("app:2", "sha256:c")), ["web=app:1@sha256:a"]);
     assert_eq!(plan(resolved("app:1", "sha256:a")), [""; 0]);
     assert_eq!(plan(web("app:1@sha256:a", 1)), [""; 0]);
+}
+
+#[test]
+fn data_from_before_a_new_image_or_login_names_its_revision() {
+    let with_password = |image: &str, password: &str| {
+        let mut now = web(image, 1);
+        let container = now.service.spec.task_template.container_spec.as_mut().unwrap();
+        container.env.push(format!("MYSQL_PASSWORD={password}"));
+        now
+    };
+    let mut stack = Stack::default();
+    for (image, password) in [("a", "old"), ("b", "old"), ("b", "new")] {
+        stack.change(
+            RevisionKind::Deploy,
+            vec![with_password(image, password)],
+            Succeeded,
+        );
+    }
+    for (revision, time) in stack.revisions.iter_mut().zip([10, 20, 30]) {
+        revision.meta.created_at = Time(time);
+    }
+    let check = |now: Live, saved| {
+        let found = earlier_data::mismatch(&stack.revisions, &[now.version()], Time(saved));
+        found.map(|it| (it.changes, it.number))
+    };
+    let both = "the image of web, MYSQL_PASSWORD of web";
+    for (saved, expected) in [
+        (5, Some((both.to_owned(), None))),
+        (15, Some((both.to_owned(), Some(1)))),
+        (25, Some(("MYSQL_PASSWORD of web".to_owned(), Some(2)))),
+        (35, None),
+    ] {
+        assert_eq!(check(with_password("b", "new"), saved), expected, "{saved}");
+    }
+    // It is rolled back already.
+    assert_eq!(check(with_password("a", "old"), 15), None);
+    // Another client may have changed it before the data was saved.
+    assert_eq!(check(with_password("c", "new"), 35), None);
+}
+
+#[test]
+fn a_paused_rollback_is_repeated_in_a_stopped_stack() {
+    let mut live = [updating(web("old", 1), "rollback_paused"), db("db", "data")];
+    let target = good(&live);
+    live[0].service.stopped = true;
+    assert!(restore::rollback(&live, &target, &[], true).writes.is_empty());
+    live[1].service.stopped = true;
+    assert_eq!(
+        written(&restore::rollback(&live, &target, &[], true)),
+        ["web=old"]
+    );
 }

@@ -276,3 +276,56 @@ fn containers_lose_live_data_only_to_a_verified_snapshot() {
     ok(&host, "rm -f db");
     script(&dir, "umount disk");
 }
+
+/// Each version converts the data at its start, and refuses that of a later one.
+const MIGRATING: &str = r#"
+services:
+  app:
+    build: {dockerfile_inline: "FROM IMAGE\nCOPY page /page"}
+    command: sh -c "grep -s page2 /data/schema && grep page1 /page && exit 1; cp /page /data/schema; exec sleep 999"
+    stop_signal: SIGKILL
+    volumes: ["data:/data"]
+    deploy:
+      labels: {shoal.backup: store, shoal.backup.schedule: "off"}
+      update_config: {monitor: 1s}
+      rollback_config: {monitor: 2s}
+volumes: {data: }
+"#;
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn an_upgrade_is_undone_with_its_data_in_the_advised_order() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    add_target(host, c.world.dir());
+    let project = Project::new(host, "chat", MIGRATING);
+    project.expect(DEPLOY, 0, &[]);
+    shoal(host, "backup run chat", 0, &[]);
+    project.edit("page", "page1", "page2");
+    project.expect(DEPLOY, 0, &[]);
+    let (stop, rollback) = ("stack stop chat", "stack rollback --to 1 chat");
+    let warning = ["the image of chat_app", stop, rollback];
+    shoal(host, "data restore chat --dry-run", 0, &warning);
+    let undo = || {
+        shoal(host, stop, 0, &[]);
+        shoal(host, "data restore chat", 0, &[]);
+        shoal(host, rollback, 0, &[]);
+        assert_eq!(ok(host, "exec chat_app.1 cat /data/schema"), "page1");
+    };
+    let roll_back_alone = |rollback: &str| {
+        project.expect(DEPLOY, 0, &[]);
+        shoal(host, rollback, 1, &[stop, "data restore chat --at TIME"]);
+        await_problem(host, "rollback-paused", true);
+    };
+    undo();
+
+    roll_back_alone(rollback);
+    undo();
+    await_problem(host, "rollback-paused", false);
+
+    // Revision 1 expires with the next deploy.
+    roll_back_alone("stack rollback chat");
+    shoal(host, "data restore chat", 0, &[]);
+    await_problem(host, "rollback-paused", false);
+    assert_eq!(ok(host, "exec chat_app.1 cat /data/schema"), "page1");
+}
