@@ -60,6 +60,35 @@ fn data_is_guarded_against_every_client() {
     });
 }
 
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn files_inside_a_kept_volume_are_guarded() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    host.docker_ok(&["create", "--name", "base", IMAGE, "true"]);
+    host.docker_ok(&["commit", "--change", "VOLUME /html", "base", "blog:1"]);
+    let mount = format!("'{}/srv/db:/var/lib/postgresql/data'", host.dir().display());
+    let p = project(host, "inner", &mount);
+    p.edit("compose.yaml", IMAGE, "blog:1");
+    p.expect(DEPLOY, 0, &[]);
+    p.in_db("mkdir /html/up; echo 1 > /html/up/photo; echo 17 > /var/lib/postgresql/data/PG_VERSION");
+
+    p.edit("compose.yaml", "volumes: [", "volumes: ['one:/html/up', ");
+    p.expect(DEPLOY, 1, &["--leave-data inner_db.1.html-", "/up:/html/up,"]);
+    p.edit("compose.yaml", "one:/html/up", "one:/html/new/cache");
+    p.expect(DEPLOY, 0, &[]);
+
+    let variable = "    environment: {PGDATA: /var/lib/postgresql/data/sub}\n    command:";
+    p.edit("compose.yaml", "    command:", variable);
+    p.expect(
+        DEPLOY,
+        1,
+        &["PGDATA would no longer point to", "nothing was changed"],
+    );
+    p.in_db("cd /var/lib/postgresql/data; mkdir sub; mv PG_VERSION sub");
+    p.expect(DEPLOY, 0, &[]);
+}
+
 fn staging_stays_off_production(host: &Host) {
     let p = project(host, "prod", &format!("'{}/srv/db:/d'", host.dir().display()));
     p.expect(DEPLOY, 0, &[]);

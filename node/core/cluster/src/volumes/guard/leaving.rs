@@ -1,18 +1,18 @@
-//! The data that a service has and that a new spec would not give it: by other mounts, or by another node.
+//! The data that a service has and that a new spec would not give it: by other mounts, another directory or another node.
 
+use super::generated::{self, gets_generated, mount_for};
 use super::mounts::{self, Placed, covering, driver_option, has_mount, has_started, locate, stack};
-use super::{Evidence, Risk, node_name};
+use super::{Evidence, Risk, directories, node_name};
 use crate::constraint;
 use crate::task::{is_wanted, occupies};
 use crate::volumes::{Affinity, Binding, Replica, VolumeName, is_ruled_out, prototypes, records};
 use shoal_api_types::labels::{ServiceOptions, is_disposable};
-use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::swarm::ModeKind;
 use shoal_node_core_host::data::{Location, absolute, is_guarded, repository, unless_confirmed};
-use shoal_node_core_host::task::volumes::{generated_for, generated_name};
+use shoal_node_core_host::task::volumes::generated_for;
 use shoal_raft_objects::{CopyState, NodeId, Service, ServiceSpec, TaskState, image_of};
 use shoal_raft_store::State;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 struct Change<'a> {
     state: &'a State,
@@ -30,6 +30,7 @@ pub(super) fn risks(state: &State, new: &ServiceSpec, all: &[ServiceSpec], prune
     match state.service_named(&new.name) {
         Some(old) if is_guarded(&old.spec.labels) => {
             change.compare_mounts(old);
+            change.compare_directories(old);
             change.compare_generated(&old.spec.name, Some(&old.spec));
             change.compare_nodes(Some(old));
         }
@@ -38,6 +39,7 @@ pub(super) fn risks(state: &State, new: &ServiceSpec, all: &[ServiceSpec], prune
             let renamed = pruned.iter().filter_map(|name| state.service_named(name));
             for old in renamed.filter(|old| mounts::is_same_program(&old.spec, new)) {
                 change.compare_mounts(old);
+                change.compare_directories(old);
                 change.compare_generated(&old.spec.name, Some(&old.spec));
             }
             change.forget_mounted(all);
@@ -102,6 +104,14 @@ pub(crate) fn rollback_obstacle(state: &State, service: &Service) -> Option<Stri
         .filter(|task| task.status.state == TaskState::Running)
         .find_map(|task| {
             let placed = Placed::of(task);
+            for (setting, path) in directories::left(&task.spec, &previous.task_template) {
+                if let Some(data) = written_at(state, service, &path).get(&placed) {
+                    return Some(format!(
+                        "a rollback would point {} away from {data}, which is in use",
+                        setting.name
+                    ));
+                }
+            }
             let mut written = service
                 .spec
                 .task_template
@@ -116,6 +126,21 @@ pub(crate) fn rollback_obstacle(state: &State, service: &Service) -> Option<Stri
                 ))
             })
         })
+}
+
+/// The data that each replica can write to at `path`.
+fn written_at(state: &State, service: &Service, path: &str) -> BTreeMap<Placed, Location> {
+    let mut all = generated::data_at(state, &service.spec, path);
+    if let Some((mount, _)) =
+        covering(&service.spec.task_template, path).filter(|(mount, _)| !mount.read_only)
+    {
+        for placed in mounts::replicas(state, service, mount) {
+            if let Some(data) = placed.data_at(state, &service.spec, path) {
+                all.entry(placed).or_insert(data);
+            }
+        }
+    }
+    all
 }
 
 /// The data that `old` has at `path` and what `new` has there, if they differ.
@@ -188,6 +213,15 @@ impl Change<'_> {
             .map(|mount| absolute(&mount.target))
             .collect::<BTreeSet<_>>()
         {
+            for (placed, was) in generated::data_at(state, &old.spec, &path) {
+                let ((volume, subpath), now) = (was.split(), placed.data_at(state, new, &path));
+                // `compare_generated` judges the volume as a whole.
+                let is_kept = gets_generated(new, volume, placed.slot)
+                    || new.task_template.mounts().any(|mount| mount.source == volume);
+                if is_kept && !subpath.is_empty() && now.as_ref() != Some(&was) {
+                    self.add_replaced(was, now, &placed.node, &path);
+                }
+            }
             let Some((mount, _)) = covering(had, &path).filter(|(mount, _)| !mount.read_only) else {
                 continue;
             };
@@ -201,6 +235,30 @@ impl Change<'_> {
                     let is_generated = gets_generated(new, was.as_str(), placed.slot);
                     if !is_generated {
                         self.add_replaced(was, now, &placed.node, &path);
+                    }
+                }
+            }
+        }
+    }
+
+    fn compare_directories(&mut self, old: &Service) {
+        let (state, new) = (self.state, self.new);
+        for (setting, path) in directories::left(&old.spec.task_template, &new.task_template) {
+            let anonymous = generated::data_at(state, new, &path);
+            for (placed, was) in written_at(state, old, &path) {
+                // A change of the mount has its own confirmation.
+                if anonymous.get(&placed) != Some(&was)
+                    && placed.data_at(state, new, &path).as_ref() != Some(&was)
+                {
+                    continue;
+                }
+                let effect = format!("{} would no longer point to {path}", setting.name);
+                for marker in setting.markers {
+                    let (known, subject) = (self.risks.len(), format!("{}:{path}", was.as_str()));
+                    self.add(was.clone(), &placed.node, Evidence::Files, subject, &effect);
+                    // The refusal names the directory, but the node looks for the marker.
+                    if let Some(risk) = self.risks.get_mut(known) {
+                        risk.data = was.join(marker);
                     }
                 }
             }
@@ -249,28 +307,19 @@ impl Change<'_> {
 
     /// Compares the anonymous volumes of `service`, whose spec is `old` unless it was removed.
     fn compare_generated(&mut self, service: &str, old: Option<&ServiceSpec>) {
-        let (state, new, prefix) = (self.state, self.new, format!("{service}."));
+        let (state, new) = (self.state, self.new);
         // That value is the documented way to give them up.
         if ServiceOptions::of(&new.labels).affinity == Affinity::None {
             return;
         }
-        for copy in state
-            .volumes()
-            .with_prefix(&prefix)
-            .filter(|copy| copy.state == CopyState::Current)
-        {
-            let name = copy.name.as_str();
-            let slot = name.split('.').nth(1).and_then(|slot| slot.parse().ok());
-            let (Some(slot), Some(data)) =
-                (slot.filter(|_| generated_for(name).is_some()), Location::of(name))
-            else {
-                continue;
-            };
+        for (name, Placed { slot, node }) in generated::copies(state, service) {
+            let name = name.as_str();
+            let Some(data) = Location::of(name) else { continue };
             let mount = mount_for(new, name, slot);
             let had = match old {
                 Some(old) => gets_generated(old, name, slot),
                 None => mount.is_none_or(|mount| {
-                    records::get(state, &mount.source, &copy.node)
+                    records::get(state, &mount.source, &node)
                         .is_none_or(|other| other.state != CopyState::Current)
                 }),
             };
@@ -284,7 +333,7 @@ impl Change<'_> {
                     }
                     false => "only `shoal stack deploy` keeps the service's anonymous volumes",
                 };
-                self.add(data, &copy.node, Evidence::Files, name.into(), effect);
+                self.add(data, &node, Evidence::Files, name.into(), effect);
             }
         }
     }
@@ -373,22 +422,4 @@ fn unreachable(state: &State, spec: &ServiceSpec) -> BTreeSet<(String, NodeId)> 
         }
     }
     all
-}
-
-/// The mount at the path of the generated volume `name`, which only a hash in that name identifies.
-fn mount_for<'a>(spec: &'a ServiceSpec, name: &str, slot: u64) -> Option<&'a Mount> {
-    let service = generated_for(name)?;
-    spec.task_template
-        .mounts()
-        .find(|mount| generated_name(service, slot, &mount.target) == name)
-}
-
-/// Whether a node gives the replica this volume, provided that its image still declares it.
-fn gets_generated(spec: &ServiceSpec, name: &str, slot: u64) -> bool {
-    let options = ServiceOptions::of(&spec.labels);
-    options.compose
-        && options.affinity != Affinity::None
-        && generated_for(name) == Some(&spec.name)
-        && mount_for(spec, name, slot)
-            .is_none_or(|mount| mount.kind == MountType::Volume && mount.source.is_empty())
 }

@@ -3,6 +3,8 @@
 //! The specs and records show what is at stake. The nodes are asked only then, because data without files needs no guard.
 //! `core/host::data` has the rule for an image's `VOLUME`s, which managers do not know.
 
+mod directories;
+mod generated;
 mod images;
 mod leaving;
 mod mounts;

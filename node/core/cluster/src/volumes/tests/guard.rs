@@ -6,7 +6,7 @@ use crate::volumes::{DERIVED_SHARING, Guard, rollback_obstacle, undeclared_shari
 use serde_json::{from_value, json};
 use shoal_api_types::event::STACK;
 use shoal_node_core_host::task::volumes::generated_name;
-use shoal_raft_objects::{Availability, FoundVolume, ServiceSpec, Time};
+use shoal_raft_objects::{Availability, FolderQuery, FoundFolder, FoundVolume, ServiceSpec, Time};
 
 /// A name with `_` is in a stack. Each mount is `SOURCE[/SUBPATH]:TARGET[:ro]`.
 pub(super) fn service(name: &str, labels: &str, mounts: &str) -> ServiceSpec {
@@ -211,6 +211,132 @@ fn anonymous_volumes_are_guarded_like_named_ones() {
     let mut guard = Guard::new(&world.state, Time(1), &both, &[]);
     guard.add_removed_services();
     assert_eq!(guard.query(), None);
+}
+
+/// The refusals if n1 has only `file`, as `VOLUME/PATH` or a host path.
+fn refusals_with(world: &World, spec: ServiceSpec, file: &str) -> Vec<String> {
+    let specs = [spec];
+    let guard = Guard::new(&world.state, Time(1), &specs, &[]);
+    let query = guard.query().unwrap_or_default();
+    let has = |path: &str| std::path::Path::new(file).starts_with(path);
+    let folder = |own: &FolderQuery| FoundFolder {
+        query: own.clone(),
+        files: Vec::from_iter(has(&format!("{}/{}", own.volume, own.subpath)).then(|| file.to_owned())),
+    };
+    let found = |name: &String| FoundVolume {
+        name: name.clone(),
+        empty: !has(name),
+        folders: query.folders.iter().map(folder).collect(),
+        ..FoundVolume::default()
+    };
+    let reports: Reports = [("n1".into(), query.names.iter().map(found).collect())].into();
+    guard
+        .refusals(&reports)
+        .into_iter()
+        .map(|it| it.message)
+        .collect()
+}
+
+#[test]
+fn a_new_mount_does_not_hide_files_of_an_anonymous_volume() {
+    for own in ["", ":/d"] {
+        let (mut world, name) = (World::new(), generated_name("s_db", 1, "/d"));
+        world.find(&name, &["n1"]);
+        let db = |labels: &str, mounts: &str| compose(service("s_db", labels, &format!("{own} {mounts}")));
+        world.deploy(db(STRICT, ""));
+        let (file, subject) = (format!("{name}/in/up/photo"), format!("{name}/in/up:/d/in/up"));
+        let refusals = refusals_with(&world, db(STRICT, "b:/d/in/up"), &file);
+        assert!(
+            matches!(&refusals[..], [only] if only.contains(&format!("--leave-data {subject},"))),
+            "{refusals:?}"
+        );
+        for admitted in [
+            db(&format!("leave={subject}"), "b:/d/in/up"),
+            db(STRICT, "b:/d/in/new"),
+            db(STRICT, "b:/d/in/up:ro"),
+            db(STRICT, &format!("{name}/in/up:/d/in/up")),
+        ] {
+            assert_eq!(refusals_with(&world, admitted, &file), [""; 0]);
+        }
+        world.deploy(db(STRICT, "b:/d/in"));
+        assert_eq!(
+            refusals_with(&world, db(STRICT, "b:/d/in c:/d/in/up"), &file),
+            [""; 0]
+        );
+    }
+}
+
+/// `setting` is a variable, or arguments.
+fn database(labels: &str, mounts: &str, setting: &str) -> ServiceSpec {
+    let mut spec = compose(service("s_db", labels, mounts));
+    let container = spec.task_template.container_spec.get_or_insert_default();
+    match setting.starts_with("PG") {
+        true => container.env.push(setting.into()),
+        false => container
+            .args
+            .extend(setting.split_whitespace().map(String::from)),
+    }
+    spec
+}
+
+#[test]
+fn a_database_is_not_pointed_away_from_its_files() {
+    let (pg, sub) = ("/var/lib/postgresql/data", "PGDATA=/var/lib/postgresql/data/sub");
+    let anonymous = generated_name("s_db", 1, pg);
+    let in_anonymous = format!("{anonymous}/PG_VERSION");
+    let (named, bound) = (format!("a:{pg}"), format!("/srv/db:{pg}"));
+    // Mounts, the old and the new setting, the only file, and whether the change is refused.
+    for (mounts, old, new, file, is_refused) in [
+        (named.as_str(), "", sub, "a/PG_VERSION", true),
+        (bound.as_str(), "", sub, "/srv/db/PG_VERSION", true),
+        ("", "", sub, in_anonymous.as_str(), true),
+        (named.as_str(), sub, "", "a/sub/PG_VERSION", true),
+        ("a:/var/lib/postgresql", "", sub, "a/18/docker/PG_VERSION", true),
+        (
+            "a:/var/lib/mysql",
+            "",
+            "--datadir=/var/lib/mysql/sub",
+            "a/mysql/db.frm",
+            true,
+        ),
+        ("a:/d", "--dbpath /d/1", "--dbpath /d/2", "a/1/WiredTiger", true),
+        ("a:/d", "--dbpath /d/1", "--dbpath=/d/1/", "a/1/WiredTiger", false),
+        ("a:/d", "--dbpath /d/1", "--dbpath $DIR", "a/1/WiredTiger", false),
+        ("a:/data", "", "--dir /site", "a/dump.rdb", false),
+        (
+            named.as_str(),
+            "",
+            "PGDATA=/var/lib/postgresql/data/",
+            "a/PG_VERSION",
+            false,
+        ),
+        (named.as_str(), "", sub, "a/sub/PG_VERSION", false),
+        ("a:/uploads", "", sub, "a/PG_VERSION", false),
+    ] {
+        let mut world = World::new();
+        if mounts.is_empty() {
+            world.find(&anonymous, &["n1"]);
+        }
+        world.deploy(database(STRICT, mounts, old));
+        let refusals = refusals_with(&world, database(STRICT, mounts, new), file);
+        assert_eq!(
+            refusals.len(),
+            usize::from(is_refused),
+            "{mounts} {old} {new}: {refusals:?}"
+        );
+    }
+
+    let (mut world, confirmed) = (running(database(STRICT, &named, "")), format!("leave={named}"));
+    assert_eq!(
+        refusals_with(&world, database(&confirmed, &named, sub), "a/PG_VERSION"),
+        [""; 0]
+    );
+    world.deploy(database(STRICT, &named, sub));
+    let db = world.state.service_named("s_db").expect("a service");
+    assert!(rollback_obstacle(&world.state, db).is_some());
+    // The upgrade to PostgreSQL 18 needs one confirmation, also if it drops the variable.
+    let upgraded = database(&confirmed, "b:/var/lib/postgresql", "");
+    assert_eq!(refusals_with(&world, upgraded, "a/sub/PG_VERSION"), [""; 0]);
 }
 
 #[test]
