@@ -79,6 +79,7 @@ pub const BACKUP_RETENTION_FAILED: Code = Code("backup-retention-failed", "Reten
 pub const BACKUP_SHRUNK: Code = Code("backup-shrunk", "Data has shrunk", Warning);
 pub const FOLDER_RECREATED: Code = Code(BACKUP_SHRUNK.0, "Folder recreated", Warning);
 pub const BACKUP_KEEP_HELD: Code = Code("backup-keep-held", "Retention not approved", Warning);
+pub const BACKUP_FORMER_DATA: Code = Code("backup-former-data", "Former data kept", Warning);
 pub const DATA_UNPROTECTED: Code = Code("data-unprotected", "Data has no backup", Warning);
 pub const BACKUP_PARTIAL: Code = Code("backup-partial", "Backup partial", Warning);
 
@@ -89,6 +90,7 @@ pub const STANDBY_PARTIAL: Code = Code("standby-partial", "Standby partial", War
 pub const FAILOVER_NEEDED: Code = Code("failover-needed", "Failover needed", Error);
 pub const FAILOVER_REFUSED: Code = Code("failover-refused", "Failover refused", Error);
 pub const FAILED_OVER: Code = Code("failed-over", "Failed over", Warning);
+pub const DATA_DIVERGED: Code = Code("data-diverged", "Data diverged", Error);
 pub const OLD_DATA_KEPT: Code = Code("old-data-kept", "Old data kept", Warning);
 pub const LEASE_EXPIRED: Code = Code("lease-expired", "Frozen", Error);
 

@@ -6,7 +6,7 @@ use shoal_api_types::durations::human;
 use shoal_api_types::labels::allows_partial;
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemKind};
 use shoal_api_types::swarm::{StandbyProblemKind as Kind, StandbyStatus};
-use shoal_node_core_cluster::standby::layout;
+use shoal_node_core_cluster::standby::{diverged_on, layout};
 use shoal_raft_objects::{ConditionKind, Time};
 use shoal_raft_store::State;
 
@@ -70,6 +70,7 @@ pub(crate) fn problems(state: &State, status: &StandbyStatus, wall: Time) -> Vec
             ),
             failover(status, wall),
         ),
+        ("diverged".to_owned(), diverged(state, status)),
         ("kept".to_owned(), kept(status)),
         ("partial".to_owned(), partial(state, status)),
     ];
@@ -185,6 +186,23 @@ fn failover(status: &StandbyStatus, wall: Time) -> Option<Problem> {
         ..FAILED_OVER.because(format!(
             "{} left {} {how}, for a copy that was {age} old; it lacks any later writes",
             status.replica, past.from
+        ))
+    })
+}
+
+fn diverged(state: &State, status: &StandbyStatus) -> Option<Problem> {
+    let (replica, node) = (&status.replica, diverged_on(state, &status.id.as_str().into())?);
+    Some(Problem {
+        detail: format!(
+            "the managers had lost a failover to {node}, as after a forced new cluster. Each version may have writes that the other lacks"
+        ),
+        hint: format!(
+            "shoal data ls {replica} lists the kept version once {node} is up. Copy it with shoal data restore {replica} --version ID --as old, \
+             or switch to it without --as. Then: shoal data rm {replica} --version ID"
+        ),
+        ..DATA_DIVERGED.because(format!(
+            "{replica} continues on {}, without the writes that it took on {node}; those are kept",
+            status.owner
         ))
     })
 }

@@ -277,7 +277,8 @@ impl Standbys {
             .unwrap_or_default()
             .1
         {
-            let writes = report(&world.state, id, &one, now.into());
+            // These managers forget no epoch, so the time since the owner's first report decides nothing.
+            let writes = report(&world.state, id, &one, now.into(), std::time::Duration::ZERO);
             if let Some(record) = world.state.standby(&one.id).filter(|_| !writes.is_empty()) {
                 self.activated
                     .extend((one.duty == Duty::Activate).then(|| (id.clone(), record.volumes.clone())));

@@ -68,9 +68,16 @@ impl Control {
     pub(crate) async fn store_standby_report(&self, node: &NodeId, report: &StandbyReport) -> Result<()> {
         // The report's ages count from its arrival, however long the write takes.
         let now = self.manager.ledger.now();
-        self.manager
-            .ledger
-            .change(|state| Ok((standby::report(state, node, report, now), ())))
-            .await
+        let first_reports = &self.manager.first_standby_reports;
+        let decide = |state: &State| {
+            let record = state.standby(&report.id);
+            let first = record.and_then(|record| first_reports.lock().get(&record.owner).copied());
+            let owner_heard = first.map(|at| now.clock.since(at)).unwrap_or_default();
+            Ok((standby::report(state, node, report, now, owner_heard), ()))
+        };
+        self.manager.ledger.change(decide).await?;
+        let mut first_reports = first_reports.lock();
+        first_reports.entry(node.clone()).or_insert(now.clock);
+        Ok(())
     }
 }

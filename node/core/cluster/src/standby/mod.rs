@@ -25,6 +25,7 @@ mod status;
 pub(crate) mod take_over;
 pub(crate) mod tasks;
 
+pub use forgotten::diverged_on;
 pub(crate) use leader::{Memory, advance};
 pub use orders::orders;
 pub(crate) use orders::{concerned_nodes, templates};

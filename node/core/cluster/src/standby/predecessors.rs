@@ -2,7 +2,8 @@
 
 use super::promotion::timestamp;
 use super::{
-    has_failed, is_copy_replaced, is_disk_dead, is_lost, is_source_broken, orders, status, whole_copy,
+    forgotten, has_failed, is_copy_replaced, is_disk_dead, is_lost, is_source_broken, orders, status,
+    whole_copy,
 };
 use shoal_api_types::Timestamp;
 use shoal_raft_objects::standby::Predecessor;
@@ -51,7 +52,7 @@ pub(super) fn note(state: &State, record: &mut Standby, point_at: Time, promoted
 /// copy exists, since those are newer still.
 pub fn former_data(state: &State, record: &Standby, saved: Option<Timestamp>) -> Vec<FormerData> {
     let is_needed = has_failed(state, record) || is_source_broken(state, record);
-    if !is_needed || whole_copy(record).is_some() || record.rival.is_some() {
+    if !is_needed || whole_copy(record).is_some() || forgotten::disputed(record).is_some() {
         return Vec::new();
     }
     let of = |old: &Predecessor| {

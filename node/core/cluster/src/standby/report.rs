@@ -16,13 +16,20 @@ const LIST_MAX: usize = 32;
 const AGE_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// Returns no writes if the report has no news, or concerns an order that `node` does not have in `state`. Only an
-/// order of a later epoch counts without one.
-pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) -> Vec<Write> {
+/// order of a later epoch counts without one. `owner_heard` is the time since the record's owner first reported to this
+/// manager, or zero if it has not since the manager started.
+pub fn report(
+    state: &State,
+    node: &NodeId,
+    report: &StandbyReport,
+    now: Now,
+    owner_heard: Duration,
+) -> Vec<Write> {
     let Some(stored) = state.standby(&report.id) else {
         return Vec::new();
     };
     if let Some(claim) = forgotten::claim(stored, node, report) {
-        return forgotten::settle(state, stored, node, (claim, report.generation), now);
+        return forgotten::settle(state, stored, node, (claim, report.generation), now, owner_heard);
     }
     let mut orders = orders::of_record(state, stored, node).into_iter();
     let key = (report.epoch, report.generation, report.duty);
@@ -31,7 +38,7 @@ pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) ->
     };
     let (mut record, mut writes) = (Standby::clone(stored), Vec::new());
     match report.duty {
-        Duty::Send if record.rival.is_some() => {}
+        Duty::Send if forgotten::disputed(stored).is_some() => {}
         Duty::Send => {
             record.owner_problem = problem(report);
             record.plain_writers = report

@@ -76,7 +76,7 @@ pub fn promote(
         return Err("the data is being moved: wait for that, or cancel the move".into());
     }
     let (mut record, mut writes) = (Standby::clone(stored), Vec::new());
-    if let Some(rival) = &stored.rival {
+    if let Some(rival) = forgotten::disputed(stored) {
         let (response, node) = (&mut promotion.response, node_name(state, &rival.node));
         (response.standby.standby, response.standby.point) = (node.to_owned(), None);
         response.warnings.push(format!(
@@ -156,7 +156,7 @@ pub fn reset(state: &State, service: &str, slot: Option<u64>) -> Result<Vec<Writ
         }
         record.identities.clear();
         record.volumes.retain(|name| has_data(state, name, &stored.owner));
-        match &stored.rival {
+        match forgotten::disputed(stored) {
             Some(rival) => forgotten::reject(&mut record, rival),
             None => set_owner(&mut record, stored.owner.clone()),
         }

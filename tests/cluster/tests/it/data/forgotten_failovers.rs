@@ -11,6 +11,7 @@ use shoal_api_types::backup::{GoodBackup, SourceKind, SourceStatus};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, Tool, eventually};
 use std::fs;
+use std::time::Duration;
 
 /// Returns the owner and the standby.
 fn create_db(c: &Cluster) -> (usize, usize) {
@@ -44,14 +45,15 @@ fn revert_manager(c: &mut Cluster) {
     c.hosts[0].start();
 }
 
-/// Reverts the manager to before a failover. The old owner is back first, so the data diverges.
-fn revert_failover(c: &mut Cluster) -> (usize, usize) {
+/// Reverts the manager to before a failover. The old owner is back first by `head_start`, so the data diverges.
+fn revert_failover(c: &mut Cluster, head_start: Duration) -> (usize, usize) {
     let (owner, standby) = fail_over_after_image(c);
     c.hosts[standby].crash();
     revert_manager(c);
     c.hosts[owner].start();
     await_exec(&c.hosts[0], "db.1", "cat /d/f", "old");
     sh(&c.hosts[0], "exec db.1", "echo diverged >/d/f");
+    std::thread::sleep(head_start);
     c.hosts[standby].start();
     (owner, standby)
 }
@@ -116,11 +118,41 @@ fn await_kept(c: &Cluster, host: &Host, content: &str) {
 #[ignore = "slow: tests/run long data"]
 fn a_reverted_manager_undoes_no_failover() {
     let mut c = Cluster::form(1, 2);
-    let (owner, standby) = revert_failover(&mut c);
+    let (owner, standby) = revert_failover(&mut c, Duration::ZERO);
     await_exec(&c.hosts[0], "db.1", "cat /d/f", "new");
     await_kept(&c, &c.hosts[owner], "diverged");
     assert_eq!(await_point(&c), (standby, owner));
     assert_eq!(ok(&c.hosts[owner], "ps -q"), "");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn a_forgotten_failover_replaces_no_data_that_serves() {
+    let mut c = Cluster::form(1, 2);
+    let (owner, standby) = revert_failover(&mut c, Duration::from_secs(32));
+    let container = ok(&c.hosts[owner], "ps -q");
+    await_kept(&c, &c.hosts[standby], "new");
+    assert_eq!(await_point(&c), (owner, standby));
+    assert_eq!(ok(&c.hosts[owner], "ps -q"), container);
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "diverged");
+    let is_reported = || {
+        c.hosts[0]
+            .api("GET", "/shoal/problems", None)
+            .text()
+            .contains("data-diverged")
+    };
+    eventually("the problem", LIMIT, || is_reported().then_some(()));
+
+    let kept = await_status(&c, "the kept version", |status| !status.kept.is_empty()).kept;
+    let time = kept[0].name.rsplit_once(".until").unwrap().1;
+    shoal(
+        &c.hosts[0],
+        &format!("data restore -y db.1 --version kept-{time}"),
+        0,
+        &[],
+    );
+    await_exec(&c.hosts[0], "db.1", "cat /d/f", "new");
+    eventually("the problem's end", LIMIT, || (!is_reported()).then_some(()));
 }
 
 #[test]
@@ -142,7 +174,7 @@ fn a_retired_owner_tells_a_reverted_manager_of_the_failover() {
 fn disputed_failover() -> (Cluster, usize, usize) {
     let mut c = Cluster::form(1, 2);
     shoal(&c.hosts[0], "swarm update --worker-forwarding=false", 0, &[]);
-    let (owner, standby) = revert_failover(&mut c);
+    let (owner, standby) = revert_failover(&mut c, Duration::ZERO);
     eventually("the older data is no longer served", LIMIT, || {
         ok(&c.hosts[owner], "ps -q").is_empty().then_some(())
     });

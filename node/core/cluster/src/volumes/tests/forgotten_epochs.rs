@@ -5,6 +5,7 @@ use super::restored_states::running;
 use crate::standby::{self, rules};
 use shoal_api_types::swarm::PromoteRequest;
 use shoal_raft_objects::{Cluster, CopyState, Duty, Now, Standby, StandbyOrder, Time, Write};
+use std::time::Duration;
 
 const NOW: Now = Now {
     clock: Time(1),
@@ -37,7 +38,19 @@ fn order(epoch: u64, duty: Duty, peer: &str) -> StandbyOrder {
 }
 
 fn report(world: &mut World, node: &str, order: &StandbyOrder) {
-    world.write(standby::report(&world.state, &node.into(), &order.report(), NOW));
+    report_after(world, node, order, 0);
+}
+
+/// The record's owner has first reported `seconds` ago.
+fn report_after(world: &mut World, node: &str, order: &StandbyOrder, seconds: u64) {
+    let heard = Duration::from_secs(seconds);
+    world.write(standby::report(
+        &world.state,
+        &node.into(),
+        &order.report(),
+        NOW,
+        heard,
+    ));
     world.settle();
 }
 
@@ -63,14 +76,87 @@ fn the_standby_of_a_later_epoch_names_its_owner() {
 }
 
 #[test]
+fn an_owner_that_serves_is_not_replaced() {
+    let (send, receive) = (order(2, Duty::Send, ""), order(2, RECEIVE, "n2"));
+    for (witness, saved, is_restricted) in
+        [("n2", &send, false), ("n2", &send, true), ("n3", &receive, false)]
+    {
+        let mut world = reverted(is_restricted);
+        let tasks = |world: &World| {
+            Vec::from_iter(
+                world
+                    .state
+                    .tasks()
+                    .iter()
+                    .map(|task| (task.id.clone(), task.desired)),
+            )
+        };
+        let before = tasks(&world);
+        report_after(&mut world, witness, saved, 40);
+        // The promoted node's own report changes nothing more.
+        report_after(&mut world, "n2", &send, 41);
+        assert_eq!(tasks(&world), before);
+        assert_eq!(
+            (record(&world).owner.as_str(), record(&world).replaced),
+            ("n1", 3)
+        );
+        assert!(!is_forgotten(&world, "n2", &send));
+        assert_eq!(standby::diverged_on(&world.state, &send.id), Some("n2"));
+
+        // It is no dispute: a promotion goes to the standby's copy, and there is nothing to reset.
+        assert!(standby::reset(&world.state, "db", None).is_err());
+        let mut done = standby::orders(&world.state, &"n2".into()).remove(0).report();
+        assert_eq!(done.duty, Duty::Retire);
+        done.done = true;
+        world.write(standby::report(
+            &world.state,
+            &"n2".into(),
+            &done,
+            NOW,
+            Duration::ZERO,
+        ));
+        assert_eq!(
+            standby::diverged_on(&world.state, &send.id),
+            None,
+            "no volume is kept"
+        );
+    }
+}
+
+#[test]
+fn an_owner_yields_if_it_was_only_first_or_was_retired() {
+    for (witness, saved, seconds) in [
+        ("n2", order(2, Duty::Send, ""), 5),
+        ("n1", order(2, RECEIVE, "n2"), 40),
+    ] {
+        let mut world = reverted(false);
+        report_after(&mut world, witness, &saved, seconds);
+        assert_eq!(record(&world).owner.as_str(), "n2");
+        assert_eq!(standby::diverged_on(&world.state, &saved.id), None);
+    }
+}
+
+#[test]
 fn a_task_whose_end_is_reported_late_does_not_revive_a_retired_copy() {
     let mut world = reverted(false);
     let claim = order(2, Duty::Send, "").report();
-    world.write(standby::report(&world.state, &"n2".into(), &claim, NOW));
+    world.write(standby::report(
+        &world.state,
+        &"n2".into(),
+        &claim,
+        NOW,
+        Duration::ZERO,
+    ));
     let mut done = standby::orders(&world.state, &"n1".into()).remove(0).report();
     done.done = true;
     assert_eq!(done.duty, Duty::Retire);
-    world.write(standby::report(&world.state, &"n1".into(), &done, NOW));
+    world.write(standby::report(
+        &world.state,
+        &"n1".into(),
+        &done,
+        NOW,
+        Duration::ZERO,
+    ));
     world.settle();
     let current = world
         .state

@@ -10,6 +10,7 @@ use shoal_raft_objects::{
     Write,
 };
 use shoal_raft_store::Outcome;
+use std::time::Duration;
 
 /// The replica runs on n1. Returns the record of a standby on n2.
 pub(super) fn running() -> (World, Standby) {
@@ -136,8 +137,14 @@ fn an_activation_that_has_ended_is_not_repeated() {
         wall: Time(1),
     };
     assert!(is_forgotten(&world));
-    assert!(standby::report(&world.state, &"n3".into(), &saved.report(), now).is_empty());
-    world.write(standby::report(&world.state, &"n2".into(), &saved.report(), now));
+    assert!(standby::report(&world.state, &"n3".into(), &saved.report(), now, Duration::ZERO).is_empty());
+    world.write(standby::report(
+        &world.state,
+        &"n2".into(),
+        &saved.report(),
+        now,
+        Duration::ZERO,
+    ));
     assert!(!is_forgotten(&world));
     let record = world.state.standby(&saved.id).expect("a record");
     assert_eq!((record.phase, record.epoch), (Phase::Copying, 1));

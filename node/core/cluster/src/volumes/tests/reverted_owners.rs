@@ -107,7 +107,7 @@ fn a_later_report_corrects_an_understated_age() {
             age: Some(Duration::from_secs(reported)),
             ..order.report()
         };
-        let writes = standby::report(&world.state, &"n2".into(), &report, now);
+        let writes = standby::report(&world.state, &"n2".into(), &report, now, Duration::ZERO);
         if !writes.is_empty() {
             world.write(writes);
         }
