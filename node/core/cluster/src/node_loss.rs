@@ -55,6 +55,11 @@ impl Policy {
         matches!(self, Self::Failover(_))
     }
 
+    /// Whether a container that was started under `old` has to be replaced.
+    pub fn needs_new_task(self, old: Self) -> bool {
+        (self.lease(), self.freezes()) != (old.lease(), old.freezes())
+    }
+
     pub fn lease(self) -> Option<Duration> {
         match self {
             Self::AtMostOnce(lease) | Self::Failover(lease) => Some(lease),

@@ -10,6 +10,7 @@ use crate::{
 use shoal_api_types::labels::{VOLUME_LEAVE, http_needs_new_task};
 use shoal_api_types::swarm::{self as api, ServiceSpec};
 use shoal_node_core_cluster::data::protection;
+use shoal_node_core_cluster::node_loss::Policy;
 use shoal_node_core_host::granted_folders;
 use shoal_node_core_schedule::cron;
 
@@ -175,7 +176,10 @@ fn step<'a>(
     carry_over(service, &old.spec, &mut spec);
     crate::project_files::takeover::settle(&mut spec, old, cluster, tasks);
     crate::first_run::carry_over(&old.spec, &mut spec, cluster);
-    let mut changes = diff::changes(&old.spec, &protection::as_stored(Some(&old.spec), &spec), cluster);
+    let (mut changes, policy) = {
+        let stored = protection::as_stored(Some(&old.spec), &spec);
+        (diff::changes(&old.spec, &stored, cluster), Policy::of(&stored))
+    };
     // The confirmation of an earlier deploy ends with the next real change.
     changes.retain(|change| !change.field.ends_with(VOLUME_LEAVE) || spec.labels.contains_key(VOLUME_LEAVE));
     let count = |prefix| {
@@ -207,6 +211,7 @@ fn step<'a>(
         _ if cron::is_scheduled(&spec) => Action::Update,
         _ if spec.mode.is_job() && (exhausted || count(TEMPLATE) + count("Mode.") > 0) => Action::RunAgain,
         _ if exhausted || http_needs_new_task(&spec.labels, &old.spec.labels) => Action::Restart,
+        _ if !spec.mode.is_job() && policy.needs_new_task(Policy::of(&old.spec)) => Action::Restart,
         (_, 0) => Action::Update,
         (_, all) if all == count("TaskTemplate.Placement.") => Action::Relocate,
         _ => Action::Restart,

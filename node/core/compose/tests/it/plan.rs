@@ -34,6 +34,18 @@ fn changes_are_shown_with_their_effect() {
 }
 
 #[test]
+fn a_new_lease_is_shown_as_a_restart() {
+    let mut cluster = cluster();
+    deploy(&mut cluster, "a: {image: i}", 1);
+    for (policy, action) in [("wait", Action::Update), ("at-most-once", Action::Restart)] {
+        let stack = stack(&format!(
+            "a: {{image: i, deploy: {{labels: {{shoal.node-loss: {policy}}}}}}}"
+        ));
+        assert_eq!(plan(&stack, &cluster, &[], false).steps[0].action, action);
+    }
+}
+
+#[test]
 fn a_pinned_digest_stays_and_another_image_does_not() {
     let mut cluster = cluster();
     deploy(&mut cluster, "a: {image: i}", 1);
