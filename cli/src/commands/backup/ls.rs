@@ -10,6 +10,7 @@ use serde_json::json;
 use shoal_api_client::query;
 use shoal_api_types::backup::{SnapshotSummary, SourceKind, SourceStatus};
 use shoal_api_types::durations;
+use shoal_node_core_backup::history::has_only_former_data;
 
 /// As restic shows them.
 const SHORT_ID_CHARS: usize = 8;
@@ -64,7 +65,7 @@ pub fn state(status: &SourceStatus) -> &'static str {
         (source.failure.is_some(), "failed"),
         (source.check_failure.is_some(), "check failed"),
         (status.overdue, "overdue"),
-        (source.last.is_none(), "pending"),
+        (source.last.is_none() || has_only_former_data(source), "pending"),
         (!source.omissions().is_empty(), "partial"),
     ];
     let found = states.into_iter().find(|(holds, _)| *holds);

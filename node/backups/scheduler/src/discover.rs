@@ -77,6 +77,9 @@ impl Scheduler {
             Ok(())
         };
         self.swarm.change(&reconcile).await?;
+        let mut running = wanted;
+        running.retain(|one| one.container.is_some() && !nodes.silent.contains(&one.subject.node_id));
+        Box::pin(self.continue_afresh(&state, &running)).await?;
         Box::pin(self.announce_protected(&nodes.silent)).await?;
         Ok(found)
     }

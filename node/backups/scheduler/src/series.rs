@@ -8,14 +8,17 @@ use crate::turns::Work;
 use crate::{Scheduler, now};
 use futures_util::future::join_all;
 use shoal_api_backend::{Error, Result};
+use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
     FailureKind, GoodBackup, Job, JobError, JobReport, Operation, PauseReason, Repository, Source, SourceKind,
 };
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same};
+use shoal_node_core_backup::wanted::Wanted;
 use shoal_node_core_backup::{history, retention, runs, serials};
 use shoal_node_core_cluster::volumes::records::has_succeeded;
 use shoal_raft_objects::{BackupSource, BackupTarget};
+use shoal_raft_store::State;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -128,6 +131,32 @@ impl Scheduler {
                 .collect::<Result<()>>()?;
         }
         Ok(())
+    }
+
+    /// Finds the stacks that were deployed again with new volumes. `running` have a container, so no restore is still filling them.
+    pub(crate) async fn continue_afresh(&self, state: &State, running: &[Wanted]) -> Result<()> {
+        let mut all = self.stored_sources().await?;
+        all.retain(|source| {
+            let service = state.service_named(&source.subject.owner);
+            let created = service.map(|service| Timestamp::from_unix_nanos(service.meta.created_at.0.into()));
+            created.is_some_and(|created| history::may_start_afresh(source, created))
+                && running.iter().any(|wanted| wanted.is(source))
+        });
+        let check = |source: Source| async move {
+            let names = source.subject.volumes.clone();
+            let found = self
+                .query(&source, Operation::Identify { names })
+                .await
+                .unwrap_or_default();
+            if !history::start_afresh(&mut source.clone(), &found, now()) {
+                return Ok(());
+            }
+            let accept = |stored: &mut Source| {
+                history::start_afresh(stored, &found, now());
+            };
+            self.update(&source, is_same, accept).await
+        };
+        join_all(all.into_iter().map(check)).await.into_iter().collect()
     }
 
     /// Ends the wait for a restore if the source's node has the data of `saved`, or if there is none to restore.

@@ -1,11 +1,13 @@
 //! Holds on a source's history: after a change of its policy that no admin made, and after its data has shrunk sharply
-//! or a folder was recreated.
+//! or was recreated.
 //! [`retention`](crate::retention) obeys them.
 
+use crate::records::was_empty;
 use crate::sets::describe;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{
-    DUMP_ITEM, GoodBackup, HeldPolicy, JobReport, Policy, SavedSize, Source, Subject, UnsavedPath,
+    DUMP_ITEM, FailureKind, GoodBackup, HeldPolicy, JobReport, Policy, SavedSize, Source, SourceKind,
+    Subject, UnsavedPath,
 };
 use shoal_api_types::labels::{
     BACKUP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_SCHEDULE_DEFAULT, BACKUP_TIMEZONE, Retention, backup_targets,
@@ -22,6 +24,8 @@ const LOST_BYTES_MIN: u64 = 4096;
 const LOST_FILES_MIN: u64 = 100;
 /// Among the `unsaved` paths of a held backup, marks a folder whose files no later backup continues.
 const RECREATED: &str = "recreated";
+/// The same for a volume that a user has given up, which is no loss.
+const ABANDONED: &str = "abandoned";
 
 pub fn with_defaults(policy: &Policy) -> Policy {
     policy.or(&Policy {
@@ -129,7 +133,8 @@ pub(crate) fn compare_size(source: &mut Source, new: &GoodBackup) {
             || !pairs(old, new).all(|(_, old, new)| is_back(old, new))
             || !old.sizes.keys().all(|name| new.sizes.contains_key(name))
     });
-    if let Some(last) = source.last.as_ref().filter(|old| has_shrunk(old, new)) {
+    let last = source.last.as_ref().filter(|_| !has_only_former_data(source));
+    if let Some(last) = last.filter(|old| has_shrunk(old, new)) {
         // The hold waits only for the parts that have shrunk.
         let mut before = last.clone();
         before
@@ -152,18 +157,72 @@ pub fn hold_recreated(source: &mut Source, former: &Source, report: &JobReport) 
         .as_ref()
         .zip(former.subject.folders.iter().find(is_recreated))
     {
-        source.shrunk.truncate(HOLDS_MAX - 1);
-        source.shrunk.push(GoodBackup {
-            unsaved: vec![UnsavedPath {
-                path: path.clone(),
-                message: RECREATED.into(),
-            }],
-            ..last.clone()
-        });
+        hold_marked(source, last, path, RECREATED);
     }
 }
 
-/// Ends the hold for a recreated folder, once the snapshot from before is restored.
+fn hold_marked(source: &mut Source, backup: &GoodBackup, item: &str, mark: &str) {
+    source.shrunk.truncate(HOLDS_MAX - 1);
+    source.shrunk.push(GoodBackup {
+        unsaved: vec![UnsavedPath {
+            path: item.into(),
+            message: mark.into(),
+        }],
+        ..backup.clone()
+    });
+}
+
+/// Whether it belongs to a stack's service that was `created` again after its last backup. Such a service waits for data that is
+/// merely lost, so it runs on a new volume only if a user has deleted or given up the former one.
+pub fn may_start_afresh(source: &Source, created: Timestamp) -> bool {
+    let subject = &source.subject;
+    subject.kind == SourceKind::Service
+        && !subject.stack.is_empty()
+        && !source.awaits_restore
+        && source.last.as_ref().is_some_and(|last| last.time < created)
+        && subject
+            .volumes
+            .iter()
+            .any(|name| source.identities.contains_key(name))
+}
+
+/// Accepts the new volumes that the node of such a source has `found`, and holds the backups of the former ones. False if there are none.
+pub fn start_afresh(source: &mut Source, found: &JobReport, now: Timestamp) -> bool {
+    let Some(last) = source.last.clone() else {
+        return false;
+    };
+    let mut new = source.subject.volumes.clone();
+    new.retain(|name| {
+        let both = found.identities.get(name).zip(source.identities.get(name));
+        both.is_some_and(|(own, id)| own.id != *id && !own.filled) && !was_empty(&source.subject, &last, name)
+    });
+    let Some(first) = new.first() else {
+        return false;
+    };
+    if !has_only_former_data(source) {
+        hold_marked(source, &last, first, ABANDONED);
+    }
+    source.identities.retain(|name, _| !new.contains(name));
+    source
+        .failure
+        .take_if(|failure| failure.kind == FailureKind::Discontinued);
+    source.since = now;
+    true
+}
+
+/// Whether it has [started afresh](start_afresh), and has had no backup since.
+pub fn has_only_former_data(source: &Source) -> bool {
+    let both = abandoned(source).zip(source.last.as_ref());
+    both.is_some_and(|((_, held), last)| held.snapshot == last.snapshot)
+}
+
+/// The volume with which it last [started afresh](start_afresh), and the last backup of the former one.
+pub fn abandoned(source: &Source) -> Option<(&str, &GoodBackup)> {
+    let mut holds = source.shrunk.iter().rev();
+    holds.find_map(|held| Some((marked(held, ABANDONED)?, held)))
+}
+
+/// Ends the hold for recreated data, once the snapshot from before is restored.
 pub fn end_recreated(source: &mut Source, snapshot: &str) {
     let count = source.shrunk.len();
     source
@@ -175,7 +234,11 @@ pub fn end_recreated(source: &mut Source, snapshot: &str) {
 }
 
 fn recreated(held: &GoodBackup) -> Option<&str> {
-    let found = held.unsaved.iter().find(|one| one.message == RECREATED);
+    marked(held, RECREATED).or(marked(held, ABANDONED))
+}
+
+fn marked<'a>(held: &'a GoodBackup, mark: &str) -> Option<&'a str> {
+    let found = held.unsaved.iter().find(|one| one.message == mark);
     found.map(|one| one.path.as_str())
 }
 
@@ -190,7 +253,11 @@ pub struct Loss<'a> {
 }
 
 pub fn loss(source: &Source) -> Option<Loss<'_>> {
-    let (before, last, name) = (source.shrunk.first()?, source.last.as_ref()?, &source.name);
+    let before = source
+        .shrunk
+        .iter()
+        .find(|held| marked(held, ABANDONED).is_none())?;
+    let (last, name) = (source.last.as_ref()?, &source.name);
     let (part, old, new) = pairs(before, last).min_by_key(|(_, old, new)| is_back(*old, *new))?;
     let what = match recreated(before).or(part) {
         Some(DUMP_ITEM) => format!("the dump of {name}"),

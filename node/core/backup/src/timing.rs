@@ -1,5 +1,6 @@
 //! When a source is due. Only stored results count, so a new leader repeats an interrupted backup and runs a missed one once.
 
+use crate::history::has_only_former_data;
 use crate::records::never_saved;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{GoodBackup, Source, SourceKind, SourceStatus};
@@ -80,7 +81,7 @@ fn due(source: &Source, schedule: &Schedule<'_>, now: Timestamp) -> Option<i64> 
     let delay = match source.subject.kind {
         _ if source.since <= last.time => return Some(scheduled),
         SourceKind::Cluster => 1,
-        _ if never_saved(source).next().is_some() => FIRST_DELAY,
+        _ if never_saved(source).next().is_some() || has_only_former_data(source) => FIRST_DELAY,
         _ => return Some(scheduled),
     };
     Some(scheduled.min(source.since.seconds.saturating_add(delay)))

@@ -64,18 +64,24 @@ impl Backups {
         Some(host::on_node(host::about("backups", found), id, name))
     }
 
-    /// Advice: the shorter retentions that await an admin.
+    /// Advice: the shorter retentions and the backups of former data that await an admin.
     pub(crate) fn held_retentions(&self, state: Option<&State>) -> Vec<Problem> {
         let advise = |source: &Source| {
-            let found = crate::history::shorter_keep(source)?;
-            Some(Problem {
-                source: shoal_api_types::problems::CLUSTER_SOURCE.into(),
-                ..of_object(&object(source, state), "keep", found)
+            [
+                ("keep", crate::history::shorter_keep(source)),
+                ("former", crate::history::former_data(source)),
+            ]
+            .map(|(topic, found)| {
+                found.map(|found| Problem {
+                    source: shoal_api_types::problems::CLUSTER_SOURCE.into(),
+                    ..of_object(&object(source, state), topic, found)
+                })
             })
         };
         self.sources
             .iter()
-            .filter_map(|record| advise(&record.source))
+            .flat_map(|record| advise(&record.source))
+            .flatten()
             .collect()
     }
 

@@ -45,3 +45,17 @@ pub(crate) fn shorter_keep(source: &Source) -> Option<Problem> {
         ))
     })
 }
+
+pub(crate) fn former_data(source: &Source) -> Option<Problem> {
+    let Source { name, target, .. } = source;
+    let (volume, before) = history::abandoned(source).filter(|_| source.active)?;
+    Some(Problem {
+        hint: format!(
+            "to let them expire: shoal backup approve {target}/{name}; to return to the former data: shoal data restore {name} --version {:.8}",
+            before.snapshot
+        ),
+        ..BACKUP_FORMER_DATA.because(format!(
+            "{name} has started with a new volume {volume}, and the backups of the former one do not expire"
+        ))
+    })
+}

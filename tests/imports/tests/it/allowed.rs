@@ -13,6 +13,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "cli-machine",
             "node-core-build",
             "node-core-access",
+            "node-core-backup",
             "node-core-delta",
             "node-core-doctor",
             "node-core-provision",

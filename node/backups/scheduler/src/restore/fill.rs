@@ -264,6 +264,7 @@ impl Scheduler {
             .source
             .shrunk
             .first()
+            .filter(|before| before.snapshot != backup.snapshot.id)
             .filter(|_| request.version.is_empty() && request.at.is_none())
         {
             let command = format!("shoal data restore {name} --version {:.8}", before.snapshot);

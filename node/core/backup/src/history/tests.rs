@@ -277,3 +277,39 @@ fn a_dump_in_the_place_of_files_is_compared_only_with_a_dump() {
     assert!(has_shrunk(&backup(&[files, dump]), &backup(&[(DUMP_ITEM, 9)])));
     assert!(has_shrunk(&backup(&[files]), &backup(&[("other", 9)])));
 }
+
+#[test]
+fn a_stack_that_starts_afresh_is_backed_up_and_keeps_its_former_backups() {
+    let mut series = Series::new(NIGHTLY, "daily=3");
+    let (source, now) = (&mut series.source, Timestamp::from_unix(5 * DAY + 100, 0));
+    (source.active, source.subject.stack) = (true, "shop".into());
+    (source.subject.volumes, source.subject.timezone) = (vec!["data".into()], "UTC".into());
+    source.identities.insert("data".into(), "old".into());
+    assert!(may_start_afresh(source, now) && !may_start_afresh(source, Timestamp::from_unix(DAY, 0)));
+    for (id, filled, is_new) in [
+        ("old", false, false),
+        ("restored", true, false),
+        ("new", false, true),
+    ] {
+        let identity = shoal_api_types::transfer::VolumeIdentity {
+            id: id.into(),
+            filled,
+        };
+        let found = JobReport {
+            identities: [("data".to_owned(), identity)].into(),
+            ..JobReport::default()
+        };
+        assert_eq!(start_afresh(source, &found, now), is_new, "{id}");
+        assert_eq!(has_only_former_data(source), is_new, "{id}");
+    }
+    assert!(source.identities.is_empty());
+    assert_eq!(timing::next(source, now).unwrap().seconds, now.seconds + 30);
+
+    series.back_up(5, DAY, 1);
+    assert_eq!(series.days(), [3, 4, 5, 8, 9, 10]);
+    assert!(!has_only_former_data(&series.source) && loss(&series.source).is_none());
+    assert_eq!(abandoned(&series.source).unwrap().0, "data");
+    accept_size(&mut series.source);
+    series.back_up(1, DAY, 1);
+    assert_eq!(series.days(), [9, 10, 11]);
+}

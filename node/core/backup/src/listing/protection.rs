@@ -1,5 +1,6 @@
 //! Sums up a set's backups and its standby copy in one word.
 
+use crate::history::has_only_former_data;
 use crate::scope::OMITS_FOLDERS;
 use shoal_api_types::backup::{DataProtection, SourceStatus};
 use shoal_api_types::swarm::StandbyStatus;
@@ -21,6 +22,10 @@ pub(super) fn judge(
     {
         notes.push("it has no schedule: only `shoal backup run` saves it".into());
     }
+    let is_new = backups.iter().any(|status| has_only_former_data(&status.source));
+    if is_new {
+        notes.push("its backups are of a former volume, and the new one has none yet".into());
+    }
     let (is_pending, omitted) = match standby {
         _ if !backups.is_empty() => (backups.iter().any(|status| status.source.last.is_none()), omitted),
         Some(standby) => {
@@ -36,7 +41,7 @@ pub(super) fn judge(
     }
     let states = [
         (is_stale, DataProtection::Stale),
-        (is_pending, DataProtection::Pending),
+        (is_pending || is_new, DataProtection::Pending),
         (!omitted.is_empty(), DataProtection::Partial),
     ];
     let found = states.into_iter().find(|(holds, _)| *holds);

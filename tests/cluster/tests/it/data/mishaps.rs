@@ -43,6 +43,31 @@ fn rows(host: &Host) -> String {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_stack_that_starts_afresh_is_backed_up_beside_its_former_data() {
+    let c = Cluster::form_with_tool(1, 0, Tool::Restic);
+    let host = &c.hosts[0];
+    add_target(host, c.world.dir());
+    let p = Project::new(
+        host,
+        "shop",
+        &SHOP.replace("store,", "store, shoal.backup.keep: '1',"),
+    );
+    p.expect(DEPLOY, 0, &[]);
+    back_up(host, "former");
+    let former = snapshots(host, "shop_db").remove(0);
+    shoal(host, "stack rm --volumes --yes shop", 0, &[]);
+    p.expect(DEPLOY, 0, &[]);
+    eventually("the new data awaits its backup", LIMIT, || {
+        shoal(host, "data ls", 0, &[]).contains("pending").then_some(())
+    });
+    back_up(host, "new");
+    let all = snapshots(host, "shop_db");
+    assert!(all.len() == 2 && all.contains(&former), "{all:?}");
+    assert!(!shoal(host, "data ls", 0, &[]).contains("pending"));
+}
+
+#[test]
 #[ignore = "slow: tests/run long data"]
 fn a_removed_stack_is_recreated_for_its_dump() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
