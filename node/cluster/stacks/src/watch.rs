@@ -75,9 +75,9 @@ impl Applier<'_> {
         };
         self.host.show(Vec::new());
         for one in watched.iter().filter(|one| one.state == State::Ready) {
-            if let Some(attempts) = one.failed_attempts() {
-                let attempts = attempts.replace(char::is_control, " ");
-                self.warn(format!("warning: {}: {attempts}", one.name));
+            for warning in one.failed_attempts().iter().chain(&one.misdirected) {
+                let warning = warning.replace(char::is_control, " ");
+                self.warn(format!("warning: {}: {warning}", one.name));
             }
         }
         watched.retain(|one| one.state.is_failure() || (is_late && one.state != State::Ready));

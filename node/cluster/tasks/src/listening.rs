@@ -235,9 +235,12 @@ pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec
         let may_initialize = container.mounts.iter().any(|mount| mount.rw);
         let verdict =
             hidden.and_then(|own| running_verdict(task, own, &all, may_initialize, changed_at.elapsed()));
-        report(served.clone(), verdict.unwrap_or_default());
+        let misdirected =
+            unpublished_ports::misdirected(task, &all).filter(|_| has_no_routes && declared.is_some());
+        let is_faulty = hidden.is_some() || misdirected.is_some();
+        report(served.clone(), verdict.or(misdirected).unwrap_or_default());
         let serves_all = !published.is_empty() && published.iter().all(|port| served.contains(port));
-        if serves_all || (began.elapsed() >= limit && hidden.is_none()) {
+        if serves_all || (began.elapsed() >= limit && !is_faulty) {
             return;
         }
         tokio::time::sleep((began.elapsed() / pace).clamp(WATCH_FIRST, WATCH_MAX)).await;

@@ -72,6 +72,8 @@ pub struct Watched {
     pub name: String,
     pub state: State,
     pub text: String,
+    /// Why visitors of its published port are refused, although it runs.
+    pub misdirected: Option<String>,
     /// This deploy wrote the spec, so a rollback is a failure.
     written: bool,
     /// The deploy's label on the spec, if another one counts as a failure.
@@ -142,6 +144,7 @@ impl Watched {
             name: name.into(),
             state: State::Starting,
             text: "starting".into(),
+            misdirected: None,
             written,
             revision: None,
             failures: None,
@@ -270,8 +273,12 @@ impl Watched {
         let overdue = self
             .never_healthy(&replicas)
             .or(unreachable.map(|replica| replica.task.status.err.clone()));
-        // A version that this deploy or a return has written gets its verdict while it starts.
         let mut errors = replicas.running.iter().map(|task| &task.status.err);
+        self.misdirected = errors
+            .clone()
+            .find(|error| text::cause(error) == Cause::PortMisdirected)
+            .cloned();
+        // A version that this deploy or a return has written gets its verdict while it starts.
         if let Some(error) =
             errors.find(|error| !self.written && text::cause(error) == Cause::PortUnreachable)
         {

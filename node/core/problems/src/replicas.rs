@@ -42,7 +42,12 @@ impl Context<'_> {
                 ..PENDING.because(text::pending_summary(error))
             },
             ReplicaCode::PortUnreachable => PORT_UNREACHABLE.because(error),
-            ReplicaCode::Running if text::cause(error) == Cause::PortUnreachable => {
+            ReplicaCode::Running
+                if matches!(
+                    text::cause(error),
+                    Cause::PortUnreachable | Cause::PortMisdirected
+                ) =>
+            {
                 PORT_UNREACHABLE.because(error)
             }
             ReplicaCode::SlowStart => Problem {

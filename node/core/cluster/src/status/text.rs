@@ -2,6 +2,7 @@
 //!
 //! Nodes report a failure only as text, and stored tasks and released daemons have nothing else. The texts cannot change.
 
+use shoal_node_core_host::task::unpublished_ports::MISDIRECTED;
 use shoal_node_core_host::task::{routed_port, shared_network, start};
 use shoal_node_core_host::taskstep::STARTED;
 use shoal_raft_objects::{Node, Task, TaskState};
@@ -37,6 +38,8 @@ pub enum Cause {
     /// Its port accepts no connection yet, and its time limit has not passed.
     PortAwaited,
     PortUnreachable,
+    /// It runs, and listens on another port than its published ones.
+    PortMisdirected,
     Other,
 }
 
@@ -48,6 +51,7 @@ pub fn cause(error: &str) -> Cause {
         _ if error.contains(shared_network::OWNER_LOST) => Cause::OwnerLost,
         _ if error.starts_with(routed_port::WAITING) => Cause::PortAwaited,
         _ if error.starts_with(routed_port::UNREACHABLE) => Cause::PortUnreachable,
+        _ if error.starts_with(MISDIRECTED) => Cause::PortMisdirected,
         _ => Cause::Other,
     }
 }

@@ -22,6 +22,10 @@ const STORES: [u16; 23] = [
 const RANDOM_FIRST: u16 = 32768;
 /// The defaults of Delve, the JVM, debugpy and Node.js.
 const DEBUGGERS: [u16; 4] = [2345, 5005, 5678, 9229];
+/// Xdebug's port is often published, although the container is its client.
+const XDEBUG: u16 = 9003;
+/// Begins the error of a running task that is [misdirected]. It fails no update.
+pub const MISDIRECTED: &str = "closed published port";
 /// Bounds a task's status.
 const REPORTED_MAX: usize = 16;
 /// Parts of the names of runtimes whose sockets the host's kernel does not list.
@@ -46,6 +50,33 @@ pub fn served(listeners: &BTreeSet<SocketAddr>, declared: &BTreeSet<u16>) -> BTr
 pub fn serves_application(task: &Task) -> bool {
     let ports = task.status.served_ports.as_deref().unwrap_or_default();
     !ports.is_empty() && !ports.iter().any(|port| STORES.contains(port))
+}
+
+/// The error of a task that listens on none of its published ports, but on another. A port that opens only at times is no fault
+/// beside a working one, or if it is a debugger's, or if the service names its server's port in `expose`.
+pub fn misdirected(task: &Task, listeners: &BTreeSet<SocketAddr>) -> Option<String> {
+    let published = Vec::from_iter(watched_ports(task).filter(|port| !port.is_interim()));
+    let (open, exposed) = (
+        BTreeSet::from_iter(listeners.iter().map(SocketAddr::port)),
+        exposed(task),
+    );
+    if published.len() < task.ports.len()
+        || published.iter().any(|port| open.contains(&port.target_port))
+        || !open.is_disjoint(&exposed)
+    {
+        return None;
+    }
+    let mut targets = published.iter().map(|port| port.target_port);
+    let closed = targets.find(|port| *port != XDEBUG && !DEBUGGERS.contains(port))?;
+    let servers = listeners
+        .iter()
+        .filter(|own| own.port() < RANDOM_FIRST && !DEBUGGERS.contains(&own.port()));
+    let server = servers.min_by_key(|own| own.ip().is_loopback())?;
+    Some(format!(
+        "{MISDIRECTED}: it leads to port {closed}, but the container listens on {server}; correct `ports`, or make it listen on \
+         0.0.0.0:{closed} (if that port opens only at times, add {} to `expose`)",
+        server.port()
+    ))
 }
 
 /// What `old` has served, unless the update suggests that `new` is no server. A route has its own check.
@@ -141,6 +172,36 @@ mod tests {
         let spec = Arc::make_mut(&mut task.spec);
         spec.container_spec.get_or_insert_default().args = vec![command.into()];
         task
+    }
+
+    #[test]
+    fn a_server_beside_its_published_ports_is_misdirected() {
+        for (published, expose, listeners, is_misdirected) in [
+            (&[8000][..], "", "0.0.0.0:5000", true),
+            (&[8000], "", "127.0.0.1:5000", true),
+            (&[9229, 8000], "", "0.0.0.0:5000", true),
+            (&[8000], "8000", "0.0.0.0:5000", true),
+            (&[8000], "5000", "0.0.0.0:5000", false),
+            (&[8000], "", "", false),
+            (&[8000], "", "0.0.0.0:9229 0.0.0.0:41234", false),
+            (&[8000], "", "127.0.0.1:8000 0.0.0.0:5000", false),
+            (&[5000, 4000], "", "0.0.0.0:5000 0.0.0.0:9100", false),
+            (&[9229, 9003], "", "0.0.0.0:5000", false),
+            (&[], "", "0.0.0.0:5000", false),
+        ] {
+            let mut task = task("serve", expose);
+            task.ports
+                .extend(published.iter().map(|port| shoal_raft_objects::PortConfig {
+                    target_port: *port,
+                    ..Default::default()
+                }));
+            let error = misdirected(&task, &sockets(listeners));
+            assert_eq!(
+                error.is_some(),
+                is_misdirected,
+                "{published:?} {expose} {listeners}"
+            );
+        }
     }
 
     #[test]

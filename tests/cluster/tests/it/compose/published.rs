@@ -66,6 +66,23 @@ fn a_server_that_visitors_cannot_reach_fails_a_repeated_deploy_too() {
     await_page(&p, "one");
 }
 
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_published_port_that_misses_the_server_is_named() {
+    let c = Cluster::form(1, 0);
+    let file = SITE
+        .replace("8102:3000", "8102:8000")
+        .replace("monitor: 300ms", "monitor: 2s");
+    let p = Project::new(&c.hosts[0], "missed", &file);
+    p.expect(DEPLOY, 0, &["leads to port 8000", ":3000"]);
+    p.shoal("status --stack missed", 1, &["leads to port 8000"]);
+
+    p.edit("compose.yaml", "8102:8000", "8102:3000");
+    p.expect(DEPLOY, 0, &[]);
+    await_page(&p, "one");
+    p.shoal("status --stack missed", 0, &[]);
+}
+
 fn await_page(p: &Project<'_>, page: &str) {
     eventually(page, Duration::from_secs(30), || (visit(p) == page).then_some(()));
 }
