@@ -93,6 +93,7 @@ fn make<'a>(
             .as_ref()
             .and_then(|old| crate::namesake::login_note(old, spec));
         findings.notes.extend(login);
+        findings.notes.extend(crate::namesake::exposure_note(spec));
         match protection::deploy(old.as_ref(), spec) {
             Ok(kept) => findings
                 .notes

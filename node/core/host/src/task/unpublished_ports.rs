@@ -46,10 +46,14 @@ pub fn served(listeners: &BTreeSet<SocketAddr>, declared: &BTreeSet<u16>) -> BTr
     open(listeners).filter(counts).take(REPORTED_MAX).collect()
 }
 
+pub fn is_store(port: u16) -> bool {
+    STORES.contains(&port)
+}
+
 /// Whether the task has shown that it is neither a scheduler or worker, which does not listen, nor a store.
 pub fn serves_application(task: &Task) -> bool {
     let ports = task.status.served_ports.as_deref().unwrap_or_default();
-    !ports.is_empty() && !ports.iter().any(|port| STORES.contains(port))
+    !ports.is_empty() && !ports.iter().copied().any(is_store)
 }
 
 /// The error of a task that listens on none of its published ports, but on another. A port that opens only at times is no fault
