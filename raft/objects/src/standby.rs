@@ -35,7 +35,8 @@ pub struct Standby {
     /// Those of the last point. A source that does not continue them is not copied.
     pub identities: BTreeMap<String, VolumeIdentity>,
     pub owner_problem: Option<StandbyProblem>,
-    /// Until a user decides, the owner counts as behind. It changes only with `owner_problem`, which 0.4.0 knows.
+    /// While its epoch is later than the record's, the owner counts as behind, until a user decides. It changes only with
+    /// fields that 0.4.0 knows.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rival: Option<Rival>,
     /// Containers on the owner that are no tasks and can write to the volumes.
@@ -170,7 +171,7 @@ impl VolumeVersion {
     }
 }
 
-/// The owner of a later epoch than the record's, as only a restricted worker has reported.
+/// The owner of a forgotten epoch that did not take over: only a restricted worker has reported it, or the present owner served.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rival {
