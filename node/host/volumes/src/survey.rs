@@ -24,6 +24,7 @@ impl Volumes {
     pub async fn survey(&self, query: &VolumeQuery) -> Result<Vec<FoundVolume>> {
         if query.accept {
             for name in &query.names {
+                self.unlock_original(name).await?;
                 self.accept(name).await;
             }
         }
@@ -98,6 +99,25 @@ impl Volumes {
         .await?;
         all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
+    }
+
+    /// Lets containers start with the original that a move has kept. A kept version stays locked.
+    async fn unlock_original(&self, name: &str) -> Result<()> {
+        let (table, name) = (self.table.clone(), name.to_owned());
+        blocking(move || {
+            let is_original =
+                || matches!(table.mark(&name), Some(mark @ Mark::Outgoing(_)) if !mark.is_retired());
+            // Other names do not wait for the lock.
+            if !is_original() {
+                return Ok(());
+            }
+            let _turn = table.changing.blocking_lock();
+            match is_original() {
+                true => table.set_mark(&name, None),
+                false => Ok(()),
+            }
+        })
+        .await
     }
 
     /// Keeps these volumes from being removed, and returns the first volume or host path that does not exist.

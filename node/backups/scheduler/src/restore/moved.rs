@@ -6,8 +6,8 @@ use crate::Scheduler;
 use crate::progress::Progress;
 use shoal_api_backend::{Result, VolumeRecords};
 use shoal_api_types::backup::SourceKind;
-use shoal_node_core_cluster::data;
 use shoal_node_core_cluster::volumes::records;
+use shoal_node_core_cluster::{data, moves};
 use shoal_raft_objects::{NodeId, Volume};
 use shoal_raft_store::State;
 
@@ -27,6 +27,16 @@ impl Scheduler {
     ) -> Result<()> {
         for choice in std::mem::take(&mut choices.chosen) {
             let (name, objections) = (choice.name.clone(), self.objections(order, &choice).await?);
+            if choice.backup.is_some() && choice.subject.kind == SourceKind::Service && !order.is_beside() {
+                let state = self.state()?.unwrap_or_default();
+                for way in choice
+                    .items
+                    .iter()
+                    .filter_map(|item| moves::kept_original(&state, item))
+                {
+                    progress.report(&name, format!("WARNING: {way}"));
+                }
+            }
             if objections.is_empty() || !order.is_all() {
                 for why in objections {
                     progress.report(&name, format!("WARNING: {why}"));

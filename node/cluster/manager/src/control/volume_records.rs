@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use shoal_api_backend::{Class, Error, Result, VolumeRecords};
 use shoal_api_types::swarm::{VolumePlan, VolumePlanRequest, VolumeRecord};
 use shoal_node_core_cluster::data::{self, protection};
-use shoal_node_core_cluster::validate;
 use shoal_node_core_cluster::volumes::{self, records, survey};
+use shoal_node_core_cluster::{moves, validate};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{NodeId, ServiceSpec, VolumeQuery, Write};
 
@@ -19,7 +19,7 @@ const NAME_BYTES_MAX: usize = 4_096;
 impl VolumeRecords for Control {
     async fn volume_records(&self, name: Option<&str>) -> Result<Vec<VolumeRecord>> {
         match name {
-            Some(name) => self.look_for(name).await?,
+            Some(name) => drop(self.look_for(name).await?),
             None => self.require_records().await?,
         }
         Ok(records::list(&self.manager.ledger.current().await?, name))
@@ -81,18 +81,30 @@ impl VolumeRecords for Control {
     }
 
     async fn use_volume(&self, name: &str, node: &str) -> Result<()> {
-        self.look_for(name).await?;
+        let reports = self.look_for(name).await?;
         let state = self.manager.ledger.current().await?;
         let id = self.find_node(&state, node)?.id.clone();
-        // The node refuses the original of a moved folder until it is told otherwise.
-        let takes_folder = name.starts_with('/') && records::choose(&state, name, &id).is_ok();
-        if takes_folder || records::get(&state, name, &id).is_some_and(|copy| copy.missing) {
+        let is_locked = |reports: &survey::Reports| {
+            let mut found = reports.get(&id).into_iter().flatten();
+            !name.starts_with('/') && found.any(|found| found.name == name && found.outgoing)
+        };
+        // The node refuses the original of a move until it is told otherwise. A move in progress needs that lock.
+        let takes_original =
+            (name.starts_with('/') || is_locked(&reports)) && records::choose(&state, name, &id).is_ok();
+        let is_missing = records::get(&state, name, &id).is_some_and(|copy| copy.missing);
+        if takes_original || (is_missing && moves::remedy(&state, name).is_none()) {
             let query = VolumeQuery {
                 names: vec![name.to_owned()],
                 accept: true,
                 ..VolumeQuery::default()
             };
-            crate::volumes::survey(&self.manager, &query, Some(&id)).await?;
+            let after = crate::volumes::survey(&self.manager, &query, Some(&id)).await?;
+            if is_locked(if after.contains_key(&id) { &after } else { &reports }) {
+                return Err(Error::conflict(format!(
+                    "could not use volume {name} on {node}: the node has not unlocked it. Repeat the command, or run \
+                     `shoal volume backup -o FILE {node}/{name}` and `shoal volume restore --use --force -i FILE {node}/{name}`"
+                )));
+            }
         }
         self.write_records(|state| {
             let chosen = records::choose(state, name, &id);
@@ -127,7 +139,7 @@ impl Control {
         }
     }
 
-    async fn look_for(&self, name: &str) -> Result<()> {
+    async fn look_for(&self, name: &str) -> Result<survey::Reports> {
         if name.len() > NAME_BYTES_MAX {
             return Err(Error::invalid(format!(
                 "a volume's name has at most {NAME_BYTES_MAX} bytes"
@@ -138,9 +150,7 @@ impl Control {
             names: vec![name.to_owned()],
             ..VolumeQuery::default()
         };
-        crate::volumes::survey(&self.manager, &query, None)
-            .await
-            .map(drop)
+        crate::volumes::survey(&self.manager, &query, None).await
     }
 
     /// Ends the backups that the service's data has from removed services, unless these are `returning`. False if it has none.

@@ -125,6 +125,8 @@ impl Work<'_> {
                 self.on_target(Action::Activate).await?;
                 self.commit().await
             }
+            // Until the target has responded, nothing is deleted, and a user can go back to the original.
+            MovePhase::Starting => self.on_target(Action::Activate).await,
             MovePhase::Cleaning => {
                 // Fails unless the target is alive and still has the copy, rather than a new volume of that name.
                 self.on_target(Action::Activate).await?;

@@ -326,8 +326,14 @@ impl Machine<'_> {
             self.after(Some(task).filter(runs)?.meta.entered, monitor)?;
             started = started.max(task.meta.entered);
         }
-        self.moving.downtime = started.0.saturating_sub(self.moving.stopped_at.0);
-        Some(Cleaning)
+        // A task still counts as running after its node has died, so the target has to respond after each watch.
+        let downtime = started.0.saturating_sub(self.moving.stopped_at.0).max(1);
+        if self.moving.downtime != downtime {
+            (self.moving.downtime, self.moving.outcome) = (downtime, None);
+            self.moving.epoch += 1;
+        }
+        // If the target has lost the copy, the next phase finds that too, and keeps the original.
+        self.moving.outcome.is_some().then_some(Cleaning)
     }
 
     fn obstacle(&self) -> Option<String> {

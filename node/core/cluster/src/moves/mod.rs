@@ -38,8 +38,8 @@ pub use drain::{bound_replicas, containers_with_volumes, evacuate};
 pub use drain_plan::plan_drain;
 pub use folders::enclosing;
 pub(crate) use machine::advance;
-pub use outage::remedy;
 pub(crate) use outage::{advice, gives_up_target, is_given_up};
+pub use outage::{kept_original, remedy};
 pub use plan::{cancel, cancel_volume, request, request_volume, source_of, survey_query};
 pub use status::{status, statuses};
 pub(crate) use target::{check_external, check_fit};
@@ -99,7 +99,9 @@ pub fn has_work(state: &State, moving: &ReplicaMove) -> bool {
             Preparing | Copying | Syncing | Activating | Cleaning | Resuming => true,
             // A container that is still being created would create the volume again.
             Discarding => replica::Replica::of(state, moving).standbys.is_empty(),
-            Fetching | Stopping | Starting | Done | Failed => false,
+            // The downtime is set once the new tasks have been watched.
+            Starting => moving.downtime > 0,
+            Fetching | Stopping | Done | Failed => false,
         }
 }
 

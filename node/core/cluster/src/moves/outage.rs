@@ -164,6 +164,27 @@ pub fn remedy(state: &State, volume: &str) -> Option<String> {
     )
 }
 
+/// How to return to the original that a failed move has kept, while the node with the volume's current copy is lost.
+pub fn kept_original(state: &State, volume: &str) -> Option<String> {
+    let is_up = |node: &NodeId| state.node(node).is_some() && !is_down(state, node);
+    let is = |name: &str, node: &NodeId, wanted: CopyState| {
+        records::get(state, name, node).is_some_and(|copy| copy.state == wanted)
+    };
+    let mut failed = all(state).iter().rev().filter(|moving| moving.phase == Failed);
+    failed.find_map(|moving| {
+        let moved = moving.volumes.iter().find(|moved| moved.target == volume)?;
+        let is_kept = is_up(&moving.source) && is(&moved.source, &moving.source, CopyState::Outdated);
+        let is_missed = !is_up(&moving.target) && is(volume, &moving.target, CopyState::Current);
+        let (source, original) = (name(state, &moving.source), &moved.source);
+        (is_kept && is_missed).then(|| {
+            format!(
+                "{source} has {original} as it was when it moved, which may be newer than the snapshot: to continue \
+                 with that instead, stop its services and run `shoal volume use {source}/{original}`"
+            )
+        })
+    })
+}
+
 /// The way out of the move that the task takes part in, if that waits for a lost node.
 pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
     let mut own = all(state).iter().rev().filter(|moving| {

@@ -243,7 +243,7 @@ fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
         // A local folder was accepted in the place of a network file system.
         Some(External) if found.name.starts_with('/') => Found,
         Some(Released) => Released,
-        // After `volume use`, a restore with --force is all that the original needs.
+        // The original may have been chosen while its node was down. Another `volume use` unlocks it.
         Some(Current) => Current,
         // A user has released the data, and the next task takes the folder as it is.
         Some(Reserved) if found.outgoing && found.name.starts_with('/') => Reserved,

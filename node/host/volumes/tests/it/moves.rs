@@ -117,6 +117,34 @@ async fn a_source_remembers_that_its_move_was_committed() {
 }
 
 #[tokio::test]
+async fn accepting_unlocks_the_original_of_a_move_and_nothing_else() {
+    let outgoing = Mark::Outgoing("m".into());
+    for (mark, accept, stays_locked) in [
+        (outgoing.clone(), false, true),
+        (outgoing, true, false),
+        (Mark::Incoming("m".into()), true, true),
+        (Mark::retired(), true, true),
+    ] {
+        let node = Node::new();
+        node.create("data", &[], &[]).await;
+        node.write("data", "old");
+        node.table.driver().set_mark("data", Some(mark)).unwrap();
+        let query = VolumeQuery {
+            names: vec!["data".into()],
+            accept,
+            ..VolumeQuery::default()
+        };
+        node.volumes.survey(&query).await.unwrap();
+        assert_eq!(node.table.is_locked("data"), stays_locked);
+        if !stays_locked {
+            // A late request of the move.
+            step(&node, "data", 7, Action::Delete).await.unwrap();
+            assert_eq!(node.read("data"), "old");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_activation_can_be_repeated_after_later_phases() {
     let node = Node::new();
     let reserve = Action::Reserve(TransferReport::default());

@@ -100,6 +100,73 @@ fn a_reverted_manager_does_not_start_on_the_original() {
     await_exec(manager, REPLICAS[0], "cat /d/f", "first");
 }
 
+/// Moves the volume, and writes to its copy while the new task is watched.
+fn watched(monitor: &str) -> Cluster {
+    let (c, _) = deployed();
+    let manager = &c.hosts[0];
+    ok(
+        manager,
+        &format!("service update -d --update-monitor {monitor} app_volume"),
+    );
+    let command = format!("service move --detach app_volume.1 {}", name(&c.hosts[2]));
+    shoal(manager, &command, 0, &[]);
+    eventually("the replica runs on the target", LIMIT, || {
+        (!ok(&c.hosts[2], "ps -q").is_empty()).then_some(())
+    });
+    await_exec(manager, REPLICAS[1], "cat /d/f", "first");
+    sh(manager, "exec app_volume.1", "echo moved >>/d/f; sync /d/f");
+    c
+}
+
+fn await_move(manager: &Host, text: &str) {
+    eventually(text, 2 * LIMIT, || {
+        let explained = manager.api("GET", "/services/app_volume/explain", None).json();
+        explained["Moves"][0].to_string().contains(text).then_some(())
+    });
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn one_command_returns_from_a_target_that_dies_during_the_watch() {
+    let mut c = watched("5s");
+    c.hosts[2].crash();
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    await_move(&c.hosts[0], "goes back to the original");
+    let stays = format!("stays on {}", name(&c.hosts[1]));
+    shoal(
+        &c.hosts[0],
+        "service move --cancel --force app_volume.1",
+        0,
+        &[&stays],
+    );
+    await_exec(&c.hosts[0], REPLICAS[1], "cat /d/f", "first");
+
+    c.hosts[2].start();
+    c.await_ready(3);
+    let copy = c.hosts[2].data_root().join("volumes/app_data/_data/f");
+    assert_eq!(fs::read_to_string(copy).unwrap(), "first\nmoved\n");
+    await_exec(&c.hosts[0], REPLICAS[1], "cat /d/f", "first");
+}
+
+#[test]
+#[ignore = "slow: tests/run long data"]
+fn volume_use_unlocks_a_kept_original() {
+    let c = watched("1h");
+    let (manager, choose) = (&c.hosts[0], format!("volume use {}/app_data", name(&c.hosts[1])));
+    shoal(manager, &choose, 1, &["being moved"]);
+    ok(manager, "service scale -d app_volume=0");
+    await_move(manager, "are kept");
+    eventually("the task has ended", LIMIT, || {
+        ok(&c.hosts[2], "ps -aq").is_empty().then_some(())
+    });
+    eventually("the original is chosen", LIMIT, || {
+        let mut command = manager.shoal_command(&Vec::from_iter(choose.split(' ')));
+        command.output().unwrap().status.success().then_some(())
+    });
+    ok(manager, "service scale -d app_volume=1");
+    await_exec(manager, REPLICAS[1], "cat /d/f", "first");
+}
+
 /// Reverts the manager to the first phase of moves whose target has taken writes since. The source still has the originals.
 fn revert_to_unfinished_moves(is_target_down: bool) {
     let (mut c, _) = deployed();

@@ -4,7 +4,7 @@
 use shoal_node_core_cluster::moves;
 use shoal_raft_objects::MovePhase::{self, *};
 use shoal_raft_objects::{
-    Availability, Cluster, FeatureLevel, MoveOutcome, NodeId, ReplicaMove, StopReason, Write,
+    Availability, Cluster, FeatureLevel, MoveOutcome, NodeId, ReplicaMove, StopReason, TaskState, Write,
 };
 use shoal_tests_sim::plane::story;
 use shoal_tests_sim::plane::world::World;
@@ -175,6 +175,7 @@ impl Model {
                 self.volumes.insert(target?, Volume { writes, lock });
             }
             Activating => self.volumes.get_mut(&target?).unwrap().lock = None,
+            Starting => drop(target?),
             Discarding if moving.stops > 0 => drop(self.volumes.remove(&target?)),
             Resuming => self.volumes.get_mut(&source?).unwrap().lock = None,
             _ => {
@@ -377,6 +378,43 @@ fn a_target_that_is_down_is_given_up_only_by_force_and_keeps_its_copy() {
     model.heal();
     model.finish();
     assert_eq!((model.containers(), model.volumes.len()), (original, 2));
+}
+
+#[test]
+fn a_target_that_dies_while_its_task_is_watched_can_be_given_up() {
+    for gives_up in [true, false] {
+        let mut model = Model::new(1, "replicas=1");
+        let (original, target) = (model.containers(), NodeId::from("n3"));
+        model.request(1, Some("n3")).unwrap();
+        model.run_until(|phase| phase == Starting);
+        while !(model.world.state.tasks_of_node(&target)).any(|task| task.status.state == TaskState::Running)
+        {
+            model.tick(0);
+        }
+        model.world.kill("n3");
+        for _ in 0..50 {
+            model.tick(0);
+        }
+        model.command("run 300s");
+        assert_eq!(moves::all(&model.world.state)[0].phase, Starting);
+        let way_out = moves::remedy(&model.world.state, "data1").unwrap();
+        assert!(way_out.contains("goes back to the original"), "{way_out}");
+
+        if gives_up {
+            model.force_cancel().unwrap();
+            model.writes.insert(1, model.volumes[&original[0]].writes);
+            model.finish();
+            assert_eq!(model.containers(), original);
+        }
+        model.heal();
+        model.finish();
+        let expected = if gives_up {
+            (original, 2)
+        } else {
+            (vec![(1, target)], 1)
+        };
+        assert_eq!((model.containers(), model.volumes.len()), expected);
+    }
 }
 
 #[test]

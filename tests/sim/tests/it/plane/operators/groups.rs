@@ -166,6 +166,21 @@ fn a_failed_move_brings_back_members_that_never_restart() {
 }
 
 #[test]
+fn a_kept_original_is_named_once_the_target_is_lost() {
+    let mut model = deployed(File::default());
+    model.move_replica("app_web", &node(2)).unwrap();
+    model.reach(Cleaning);
+    assert_eq!(moves::kept_original(&model.world.state, "app_files"), None);
+    model.world.kill("n2");
+    model.world.remove_node("n2");
+    // The next work on the nodes would delete the original.
+    model.world.run(Duration::from_secs(1));
+    assert_eq!(model.last_move().phase, Failed);
+    let way = moves::kept_original(&model.world.state, "app_files").unwrap();
+    assert!(way.contains("`shoal volume use n1/app_files`"), "{way}");
+}
+
+#[test]
 fn the_target_has_to_suit_every_member() {
     let mut model = deployed(File::default());
     model.command("update app_report constraint=node.hostname!=n2");

@@ -404,7 +404,7 @@ impl Model {
     /// None while a node is unreachable.
     fn work(&mut self, moving: &ReplicaMove) -> Option<Result<(), &'static str>> {
         use MovePhase::*;
-        let needs_source = !matches!(moving.phase, Activating | Discarding);
+        let needs_source = !matches!(moving.phase, Activating | Starting | Discarding);
         let needs_target = moving.phase != Resuming && self.world.hosts.contains_key(&moving.target);
         if (needs_source && !self.is_reachable(&moving.source))
             || (needs_target && !self.is_reachable(&moving.target))
@@ -471,7 +471,7 @@ impl Model {
                     },
                 );
             }
-            Activating | Cleaning if !is_incoming && !has_arrived => {
+            Activating | Starting | Cleaning if !is_incoming && !has_arrived => {
                 return Err("the copy was removed or replaced");
             }
             Activating => self.disk(target).get_mut(name).unwrap().mark = arrived,
