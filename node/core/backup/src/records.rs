@@ -244,7 +244,7 @@ pub fn contents(subject: &Subject) -> impl Iterator<Item = &String> {
 }
 
 /// The volumes and host paths that a source has gained since its last backup here. A dump does not depend on them.
-pub(crate) fn never_saved(source: &Source) -> impl Iterator<Item = &String> {
+pub fn never_saved(source: &Source) -> impl Iterator<Item = &String> {
     let lacks = move |name: &&String| match &source.last {
         Some(_) if source.awaits_restore || source.subject.dump => false,
         Some(last) if last.sizes.is_empty() => !source.identities.contains_key(*name),
@@ -312,14 +312,31 @@ pub fn to_restore(mut all: Vec<Source>) -> Vec<Source> {
     one_for_each_data_set(all)
 }
 
-/// The former source with the newest backup of one of `volumes`, as after a rename.
+/// The source with the newest backup of the data of `old`, if `old` has ended and that backup is later than its last.
+pub fn newer_holder<'a>(all: &'a [Source], old: &Source) -> Option<&'a Source> {
+    let time = |source: &Source| source.last.as_ref().map(|last| last.time);
+    let newer = all.iter().filter(|other| {
+        // Sources that have ended together differ only by the moments of one run.
+        let is_twin = !is_live(other) && other.subject.members == old.subject.members;
+        !(is_live(old) || is_twin || other.awaits_approval())
+            && time(other) > time(old)
+            && share_data(other, old)
+    });
+    newer.max_by_key(|other| time(other))
+}
+
+/// The former source with the newest backup of one of `volumes`, as after a rename. None if a present source has a newer dump.
 pub fn former_holder<'a>(all: &'a [Source], volumes: &[String]) -> Option<&'a Source> {
     let holders = all.iter().filter(|source| {
         !is_live(source)
             && !source.subject.dump
             && contents(&source.subject).any(|name| volumes.contains(name))
     });
-    holders.max_by_key(|source| source.last.as_ref().map(|last| last.time))
+    let old = holders.max_by_key(|source| source.last.as_ref().map(|last| last.time))?;
+    match newer_holder(all, old).filter(|newer| newer.subject.dump) {
+        Some(dump) => (!is_live(dump)).then_some(dump),
+        None => Some(old),
+    }
 }
 
 pub fn backup_of(snapshot: &StoredSnapshot) -> GoodBackup {

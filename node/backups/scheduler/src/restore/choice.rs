@@ -80,7 +80,8 @@ impl Scheduler {
                 continue;
             }
             let why = format!(
-                "its backup is a dump: save it with `shoal backup restore {} -o FILE`, and load it with the database's own tool",
+                "its backup is a dump: save it with `shoal backup restore {0} -o FILE`, and load it with the database's own tool; \
+                 `shoal data restore {0}` prints the steps",
                 dump.name
             );
             choices.unavailable.push((dump.name, why));

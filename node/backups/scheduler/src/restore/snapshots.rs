@@ -69,7 +69,8 @@ impl Scheduler {
             &needed
         };
         // `shoal data ls` lists the snapshots under all names that the data has had. TARGET/NAME means one series.
-        let mut renamed = self.stored_sources().await?;
+        let stored = self.stored_sources().await?;
+        let mut renamed = stored.clone();
         renamed.retain(|other| {
             let time = |source: &Source| source.last.as_ref().map(|last| last.time);
             let continues = |source: &Source| {
@@ -208,6 +209,9 @@ impl Scheduler {
                 false => choices.chosen.push(choice),
             }
         }
+        if version.is_none() && request.at.is_none() {
+            warn_of_newer(&stored, &choices.chosen, progress);
+        }
         // A folder precedes those inside it.
         choices.chosen.sort_by_cached_key(|choice| {
             let folders = choice.items.iter().filter(|item| item.starts_with('/'));
@@ -343,6 +347,30 @@ impl Scheduler {
                 old.target, old.name
             )
         }))
+    }
+}
+
+/// The last snapshot under a former name or in a former target is not the last backup of the data.
+fn warn_of_newer(stored: &[Source], chosen: &[Choice], progress: &Progress) {
+    let sources = || {
+        chosen
+            .iter()
+            .flat_map(|choice| &choice.backup)
+            .map(|backup| &backup.source)
+    };
+    for source in sources() {
+        if let Some(newer) = records::newer_holder(stored, source)
+            && let Some(last) = &newer.last
+            && !sources().any(|other| records::is_same(other, newer))
+        {
+            let warning = format!(
+                "WARNING: this data has a newer backup, of {}: for that, run `shoal data restore {}/{}`",
+                Timestamp::from_unix(last.time.seconds, 0),
+                newer.target,
+                newer.name
+            );
+            progress.report(&source.name, warning);
+        }
     }
 }
 

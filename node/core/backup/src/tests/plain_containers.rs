@@ -144,6 +144,33 @@ fn a_restore_follows_renames_and_includes_projects_that_are_down() {
     assert_eq!(names(records::to_restore(all)), ["old"]);
 }
 
+#[test]
+fn a_former_name_yields_to_a_newer_dump() {
+    let of = |name: &str, day: i64| {
+        let mut one = wanted("n", &[&format!("{name} shoal.backup=t a")])[0].source();
+        (one.last, one.subject.members) = (source(Some(day * DAY)).last, vec![name.into()]);
+        one
+    };
+    let (mut all, volumes) = (vec![of("old", 1), of("new", 2)], ["a".to_owned()]);
+    (all[1].subject.dump, all[1].awaits_restore) = (true, true);
+    assert_eq!(records::newer_holder(&all, &all[0]), Some(&all[1]));
+    assert_eq!(records::newer_holder(&all, &all[1]), None);
+    assert_eq!(records::former_holder(&all, &volumes), None);
+
+    all[1].awaits_restore = false;
+    assert_eq!(records::former_holder(&all, &volumes), Some(&all[1]));
+    all[1].subject.members = all[0].subject.members.clone();
+    assert_eq!(
+        records::newer_holder(&all, &all[0]),
+        None,
+        "they have ended together"
+    );
+
+    all[1] = of("new", 0);
+    (all[1].subject.dump, all[1].awaits_restore) = (true, true);
+    assert_eq!(records::former_holder(&all, &volumes), Some(&all[0]));
+}
+
 /// Each of `nodes` has the container `db`. Those named `v` and `w` are restricted.
 fn discover(all: &mut Vec<BackupSource>, nodes: &[&str]) -> Vec<String> {
     let wanted: Vec<_> = nodes

@@ -354,6 +354,13 @@ fn a_restore_after_a_rename_back_takes_the_newest_snapshot() {
         shoal(host, &format!("data restore {name}"), 0, &[]);
         assert_eq!(ok(host, "exec app_db.1 cat /d/f"), "newer");
     }
+    shoal(host, "backup run app", 0, &[]);
+    shoal(
+        host,
+        "data restore store/app_pg.1 --dry-run",
+        0,
+        &["has a newer backup", "store/app_db.1"],
+    );
 }
 
 #[test]
