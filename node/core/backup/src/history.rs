@@ -128,6 +128,13 @@ pub fn accept_size(source: &mut Source) {
 
 /// Compares a new backup with the last one. A hold ends when the data is back, as after a restore.
 pub(crate) fn compare_size(source: &mut Source, new: &GoodBackup) {
+    let mut new = new.clone();
+    if source.subject.dump && new.sizes.is_empty() {
+        // A node reports no parts for a dump alone.
+        let bytes = new.bytes;
+        new.sizes.insert(DUMP_ITEM.into(), SavedSize { bytes, files: 1 });
+    }
+    let new = &new;
     source.shrunk.retain(|old| {
         recreated(old).is_some()
             || !pairs(old, new).all(|(_, old, new)| is_back(old, new))
@@ -302,7 +309,10 @@ pub(crate) fn dump_size(source: &Source) -> Option<SavedSize> {
 
 fn has_shrunk(old: &GoodBackup, new: &GoodBackup) -> bool {
     // A dump that takes the place of files is smaller, and is one file.
-    let has_files = |backup: &GoodBackup| backup.sizes.keys().any(|name| name != DUMP_ITEM);
+    let has_files = |backup: &GoodBackup| match backup.sizes.is_empty() {
+        true => backup.files > 1,
+        false => backup.sizes.keys().any(|name| name != DUMP_ITEM),
+    };
     let is_replaced = has_files(old) && !has_files(new) && new.sizes.contains_key(DUMP_ITEM);
     pairs(old, new).any(|(part, old, new)| (part.is_some() || !is_replaced) && is_lost(old, new))
 }

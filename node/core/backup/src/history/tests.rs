@@ -262,6 +262,36 @@ fn a_failing_dump_expires_no_dump_and_is_no_loss_of_data() {
 }
 
 #[test]
+fn a_dump_alone_is_recognised_without_its_parts() {
+    let backup = |bytes, files| GoodBackup {
+        bytes,
+        files,
+        ..GoodBackup::default()
+    };
+    let mut files = backup(1 << 30, 500);
+    files.sizes.insert(
+        "db".into(),
+        SavedSize {
+            bytes: 1 << 30,
+            files: 499,
+        },
+    );
+    for (last, is_held) in [
+        (files, false),
+        (backup(1 << 30, 500), false),
+        (backup(1 << 30, 1), true),
+    ] {
+        let mut source = Source {
+            last: Some(last),
+            ..Source::default()
+        };
+        source.subject.dump = true;
+        compare_size(&mut source, &backup(1 << 20, 1));
+        assert_eq!(source.shrunk.len(), usize::from(is_held));
+    }
+}
+
+#[test]
 fn a_dump_in_the_place_of_files_is_compared_only_with_a_dump() {
     let backup = |parts: &[(&str, u64)]| {
         let size = |&(name, bytes): &(&str, u64)| (name.to_owned(), SavedSize { bytes, files: 1 });
