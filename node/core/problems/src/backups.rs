@@ -9,6 +9,7 @@ use shoal_api_types::durations::human;
 use shoal_api_types::labels::{BACKUP, backup_targets, check_target_name};
 use shoal_api_types::problems::{Problem, ProblemKind};
 use shoal_node_core_access::stack_of;
+use shoal_node_core_backup::records::never_saved;
 use shoal_raft_objects::{BackupSource, BackupTarget, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
@@ -247,6 +248,15 @@ fn last_run(status: &SourceStatus, now: i64) -> Option<Problem> {
             BACKUP_FAILED,
             format!("shoal backup target update --credentials-file FILE {target}"),
         ),
+        // The last snapshot cannot bring back a volume that it lacks.
+        FailureKind::Discontinued if never_saved(source).any(|item| source.identities.contains_key(item)) => {
+            (
+                BACKUP_FAILED,
+                format!(
+                    "to accept the new data: shoal backup run --reset {name}; to find an earlier version: shoal data ls {name}"
+                ),
+            )
+        }
         FailureKind::Discontinued => (
             BACKUP_FAILED,
             format!("shoal data restore {name}, or to accept the new data: shoal backup run --reset {name}"),
