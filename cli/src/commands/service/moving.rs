@@ -101,7 +101,7 @@ pub async fn report(s: &Session, m: &ArgMatches, status: MoveStatus) -> Result<u
         println!("{}: {}", status.replica, describe(&status));
     } else if m.get_flag("cancel") {
         let has_moved = status.phase == MovePhase::Cleaning;
-        let ended = follow(s, status).await?;
+        let ended = follow(s, status, awaits_lost_node).await?;
         if has_moved && ended.phase.is_over() {
             println!("{}: stays on {}", ended.replica, ended.target);
             return Ok(0);
@@ -111,6 +111,13 @@ pub async fn report(s: &Session, m: &ArgMatches, status: MoveStatus) -> Result<u
                 "could not cancel the move of {}: {} had already taken over, and may have newer data",
                 ended.replica,
                 ended.target
+            );
+        }
+        if ended.phase == MovePhase::Resuming {
+            bail!(
+                "the move of {} is cancelled, but it is still stopped: {}",
+                ended.replica,
+                describe(&ended)
             );
         }
         println!("{}: stays on {}", ended.replica, ended.source);
@@ -125,7 +132,7 @@ pub async fn finish(s: &Session, status: MoveStatus) -> Result<()> {
     if !status.companions.is_empty() {
         println!("{}: moves with {}", status.replica, status.companions.join(", "));
     }
-    let ended = follow(s, status).await?;
+    let ended = follow(s, status, |_| false).await?;
     let MoveStatus {
         replica,
         source,
@@ -144,6 +151,10 @@ pub async fn finish(s: &Session, status: MoveStatus) -> Result<()> {
         MovePhase::Activating | MovePhase::Starting => bail!(
             "{replica} has moved to {target} but is not running: {error}. The cluster keeps trying, and keeps the original volumes on {source}"
         ),
+        MovePhase::Resuming => bail!(
+            "could not move {replica} from {source} to {target}, and it is still stopped: {}",
+            describe(&ended)
+        ),
         _ => bail!("could not move {replica} from {source} to {target}: {error}"),
     }
     Ok(())
@@ -154,14 +165,26 @@ fn awaits_only_source(status: &MoveStatus) -> bool {
     status.error.starts_with(&format!("node {}:", status.source))
 }
 
-/// Returns the last status: the move is over, or stalled in a phase that has no timeout.
-async fn follow(s: &Session, mut status: MoveStatus) -> Result<MoveStatus> {
+/// Whether the undo needs a node that is down. The message then names the way out.
+fn awaits_lost_node(status: &MoveStatus) -> bool {
+    status.message.contains("the move ends once ")
+}
+
+/// Returns the last status: the move is over, or `ends_wait`, or it is stalled in a phase that has no timeout.
+async fn follow(
+    s: &Session,
+    mut status: MoveStatus,
+    ends_wait: fn(&MoveStatus) -> bool,
+) -> Result<MoveStatus> {
     let (mut screen, mut contact, mut failing) = (Screen::default(), Instant::now(), None);
     while !status.phase.is_over() {
         screen.show(&status)?;
         failing = failing.filter(|(phase, _)| *phase == status.phase);
+        if ends_wait(&status) {
+            break;
+        }
         if status.phase >= MovePhase::Activating
-            && !status.error.is_empty()
+            && (!status.error.is_empty() || awaits_lost_node(&status))
             && failing.get_or_insert((status.phase, Instant::now())).1.elapsed() > STALL_TIMEOUT
         {
             break;

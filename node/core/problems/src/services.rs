@@ -8,9 +8,9 @@ use shoal_api_types::swarm::{DependencyState, ModeKind, RunState};
 use shoal_node_core_access::stack_of;
 use shoal_node_core_cluster::orchestrator::{Slot, depends, runs};
 use shoal_node_core_cluster::status::text::{self, Cause, start_failure};
-use shoal_node_core_cluster::{is_wanted, node_loss, replicas};
+use shoal_node_core_cluster::{is_wanted, moves, node_loss, replicas};
 use shoal_raft_objects::service::UpdateState;
-use shoal_raft_objects::{Service, TaskState, labels};
+use shoal_raft_objects::{ReplicaMove, Service, TaskState, labels};
 use std::time::Duration;
 
 const ROLLBACK_NOTICE: Duration = Duration::from_secs(3600);
@@ -18,6 +18,8 @@ const ROLLBACK_NOTICE: Duration = Duration::from_secs(3600);
 const LONG_RUN: Duration = Duration::from_secs(3600);
 /// A deploy creates and starts its services in any order.
 const DEPLOY_TIME: Duration = Duration::from_secs(60);
+/// The downtime of an ordinary move, which is no problem.
+const MOVE_TIME: Duration = Duration::from_secs(20);
 
 impl Context<'_> {
     pub fn service(&self, service: &Service) -> Vec<Problem> {
@@ -55,9 +57,13 @@ impl Context<'_> {
             return Vec::new();
         }
         let slots = replicas(self.state, service);
-        let tasks = self
-            .failed_run(service)
-            .or_else(|| self.worst_replica(service, &slots));
+        let tasks = self.failed_run(service).or_else(|| {
+            moves::stopping(self.state, &service.id)
+                .filter(|_| !service.spec.mode.is_job())
+                .filter_map(|moving| self.stopped_by(moving))
+                .chain(self.worst_replica(service, &slots))
+                .min_by_key(|found| found.severity)
+        });
         let tasks = tasks
             .or_else(|| self.obstacle(service, &slots))
             .or_else(|| overdue_run(service))
@@ -82,7 +88,8 @@ impl Context<'_> {
                 stack: stack_of(|key| service.spec.labels.get(key).map(String::as_str))
                     .unwrap_or_default()
                     .into(),
-                hint: match found.code == DATA_MISSING.0 && !found.hint.is_empty() {
+                hint: match [DATA_MISSING.0, LOST.0].contains(&found.code.as_str()) && !found.hint.is_empty()
+                {
                     true => found.hint.clone(),
                     false => format!("shoal service {verb} {name}"),
                 },
@@ -93,6 +100,32 @@ impl Context<'_> {
             .into_iter()
             .filter_map(named)
             .collect()
+    }
+
+    /// [`replicas`] omits a replica while its move has it stopped.
+    fn stopped_by(&self, moving: &ReplicaMove) -> Option<Problem> {
+        let status = moves::status(self.state, moving);
+        let reason = format!(
+            "it is stopped for the move of {} to {}",
+            status.replica, status.target
+        );
+        let found = match moves::way_out(self.state, moving) {
+            Some(hint) => Problem {
+                hint,
+                ..LOST
+                    .error_if(true)
+                    .because(format!("{reason}, and its node {} is down", status.source))
+            },
+            None if self.now.clock.since(moving.stopped_at) > MOVE_TIME => {
+                PENDING.because(format!("{reason}: {}", status.message))
+            }
+            None => return None,
+        };
+        Some(Problem {
+            node: status.source,
+            detail: status.error,
+            ..found
+        })
     }
 
     fn worst_replica(&self, service: &Service, slots: &[Slot]) -> Option<Problem> {

@@ -39,7 +39,7 @@ pub use drain_plan::plan_drain;
 pub use folders::enclosing;
 pub(crate) use machine::advance;
 pub(crate) use outage::{advice, gives_up_target, is_given_up};
-pub use outage::{kept_original, remedy};
+pub use outage::{kept_original, remedy, way_out};
 pub use plan::{cancel, cancel_volume, request, request_volume, source_of, survey_query};
 pub use status::{status, statuses};
 pub(crate) use target::{check_external, check_fit};
@@ -165,6 +165,18 @@ pub(crate) fn is_moving(state: &State, service: &ServiceId) -> bool {
         .any(|moving| home(moving).is_some() && includes_service(moving, service))
 }
 
+/// The moves that keep a replica of the service from running anywhere.
+pub fn stopping<'a>(state: &'a State, service: &'a ServiceId) -> impl Iterator<Item = &'a ReplicaMove> {
+    all(state)
+        .iter()
+        .filter(move |moving| runs_nowhere(moving) && includes_service(moving, service))
+}
+
+fn runs_nowhere(moving: &ReplicaMove) -> bool {
+    use MovePhase::*;
+    matches!(moving.phase, Stopping | Syncing | Activating | Resuming)
+}
+
 fn includes_service(moving: &ReplicaMove, service: &ServiceId) -> bool {
     moving.service == *service
         || moving
@@ -208,7 +220,7 @@ impl Reserved {
         use MovePhase::*;
         let mut reserved = Self::default();
         for moving in all(state).iter().filter(|m| m.service == *service) {
-            if matches!(moving.phase, Stopping | Syncing | Activating | Resuming) {
+            if runs_nowhere(moving) {
                 reserved.slots.insert(moving.slot);
             }
             if !matches!(moving.phase, Starting | Cleaning | Done | Failed) {

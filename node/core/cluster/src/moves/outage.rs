@@ -6,7 +6,7 @@ use crate::node_loss::{self, Delay};
 use crate::task::{is_assigned, is_lost};
 use crate::volumes::records;
 use shoal_raft_objects::MovePhase::*;
-use shoal_raft_objects::{CopyState, NodeId, ReplicaMove, Task, TaskState};
+use shoal_raft_objects::{CopyState, NodeId, ReplicaMove, Role, Task, TaskState};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -131,7 +131,7 @@ fn command(state: &State, moving: &ReplicaMove, flags: &str) -> String {
 }
 
 /// None if the move waits for no lost node.
-pub(super) fn way_out(state: &State, moving: &ReplicaMove) -> Option<String> {
+pub fn way_out(state: &State, moving: &ReplicaMove) -> Option<String> {
     let (is_source_down, is_target_down) = (is_down(state, &moving.source), is_down(state, &moving.target));
     let awaited = match moving.phase {
         Starting if state.node(&moving.target).is_none() => {
@@ -147,10 +147,20 @@ pub(super) fn way_out(state: &State, moving: &ReplicaMove) -> Option<String> {
         Discarding if is_target_down => &moving.target,
         _ => return None,
     };
-    Some(format!(
-        "the move ends once {} returns or is removed",
-        name(state, awaited)
-    ))
+    let node = name(state, awaited);
+    // The command line recognizes this wait by the first words.
+    let mut way = format!("the move ends once {node} returns or is removed. If it is lost for good, run ");
+    if state.node(awaited)?.spec.role == Role::Manager {
+        way += &format!("`shoal node demote {node}` and ");
+    }
+    way += &format!("`shoal node rm {node}`");
+    if moving.phase == Resuming && !moving.volumes.is_empty() {
+        way += &match moving.slot {
+            0 => ", and then restore the data that `shoal data ls` lists for it".to_owned(),
+            slot => format!(", and then `shoal data restore {}.{slot}`", moving.service_name),
+        };
+    }
+    Some(way)
 }
 
 /// What to do about the move that blocks other changes of the volume. None if there is no such move.

@@ -92,6 +92,59 @@ impl Scene {
 }
 
 #[test]
+fn a_replica_that_a_move_has_stopped_is_listed_with_the_way_out() {
+    use shoal_raft_objects::{Cluster, MovePhase, MovedVolume, ReplicaMove, Role};
+    let problems = |phase, source, seconds| {
+        let mut scene = Scene::new(&[(TaskState::Shutdown, "")]);
+        (scene.node.status.state, scene.node.spec.role) = (source, Role::Manager);
+        let mut state = scene.state();
+        let at = state.clock();
+        let moving = ReplicaMove {
+            id: "m".into(),
+            service: "s".into(),
+            service_name: "db".into(),
+            slot: 1,
+            source: "n".into(),
+            volumes: vec![MovedVolume::default()],
+            phase,
+            stopped_at: at,
+            ..ReplicaMove::default()
+        };
+        let cluster = Cluster {
+            id: "c".into(),
+            moves: vec![moving],
+            ..Cluster::default()
+        };
+        let proposal = Proposal {
+            at,
+            clock: at,
+            writes: vec![Write::Create(cluster.into())],
+        };
+        state.apply(4, &proposal);
+        let context = crate::replicas::Context {
+            state: &state,
+            now: at.after(Duration::from_secs(seconds)).into(),
+            out_of_memory: Default::default(),
+            unhealthy: Default::default(),
+        };
+        context.service(&scene.service)
+    };
+    assert!(problems(MovePhase::Syncing, NodeState::Ready, 5).is_empty());
+    let slow = problems(MovePhase::Syncing, NodeState::Ready, 30);
+    assert!(slow[0].reason.ends_with("copying the last changes"), "{slow:?}");
+    let lost = problems(MovePhase::Resuming, NodeState::Down, 5);
+    assert_eq!(lost[0].code, "lost");
+    let steps = [
+        "the move ends once ",
+        "`shoal node demote ",
+        "`shoal node rm ",
+        "`shoal data restore db.1`",
+    ];
+    let places = steps.map(|step| lost[0].hint.find(step).expect(step));
+    assert!(places.is_sorted(), "{lost:?}");
+}
+
+#[test]
 fn a_removed_node_does_not_blame_the_quorum() {
     for (cluster, expected) in [
         (ClusterView::Member, "no-quorum"),
