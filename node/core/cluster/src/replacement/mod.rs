@@ -22,8 +22,8 @@ pub(crate) mod version;
 pub(crate) use eviction::{Departure, Drains, awaits_successor, depart, evict, leaves_faulty_disk};
 pub(crate) use overlap::starts_first;
 pub(crate) use pair::{is_serving, is_staged, outgoing, predecessor};
-pub(crate) use ports::{awaited_ports, probed_predecessor, serving_address};
 pub use ports::unchecked_ports;
+pub(crate) use ports::{awaited_ports, probed_predecessor, serving_address};
 pub(crate) use stop::{Cause, retire};
 
 use crate::draft::Draft;
