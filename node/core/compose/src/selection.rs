@@ -73,8 +73,9 @@ pub fn narrow(stack: &mut Stack, cluster: &Cluster) -> Findings {
         let users = listed(users.map(|other| other.spec.name.as_str()));
         if !users.is_empty() && cluster.content(content.kind, content.name()).is_some() {
             content.external = true;
-            let message =
-                format!("keeps its deployed content: to change it, also name its other users ({users})");
+            let message = format!(
+                "keeps its deployed content, because services that you did not name use it ({users}): if you have changed it, name them too"
+            );
             findings.notes.insert(Finding::new(&content.path, message));
         }
     }

@@ -13,6 +13,7 @@ use shoal_api_types::swarm::{Service, ServiceSpec, Task, VolumeRecord};
 use shoal_node_core_cluster::http;
 use shoal_node_core_cluster::one_shot::may_finish;
 use shoal_node_core_cluster::status::text;
+use shoal_node_core_schedule::cron;
 use shoal_raft_objects::{self as stored, ServiceImage, ServiceVersion, image_of};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -246,8 +247,8 @@ impl Failure<'_> {
             Some("its new image may have run on its data")
         } else {
             // Until the update pauses, its task can start between this decision and the write.
-            let may_start =
-                !is_blocked && !now.service.stopped && !update_state(&now.service).ends_with("paused");
+            let waits = is_blocked || now.service.stopped || cron::is_scheduled(spec);
+            let may_start = !waits && !update_state(&now.service).ends_with("paused");
             may_start.then_some("its new image is about to start on its data")
         }
     }
@@ -262,7 +263,9 @@ impl Failure<'_> {
         let was_replaced = |task: &Task| {
             task.desired_state == "shutdown" && matches!(task.status.state.as_str(), "running" | "shutdown")
         };
-        may_finish(&version.spec)
+        // A scheduled job does not run when it is written, so it returns like a server.
+        !cron::is_scheduled(&version.spec)
+            && may_finish(&version.spec)
             && may_finish(&service.spec)
             && own().any(|task| task.status.state == "complete" && has_image(task, version))
             && !own().any(was_replaced)

@@ -51,6 +51,36 @@ fn a_return_runs_no_job_and_removes_new_services() {
 }
 
 #[test]
+fn a_scheduled_job_returns_and_keeps_its_schedule() {
+    let volume = json!([{"Type": "volume", "Source": "reports", "Target": "/d"}]);
+    for (mounts, history, returns) in [
+        (json!([]), "one complete", true),
+        (json!([]), "one complete, two failed", true),
+        (volume.clone(), "one complete", true),
+        (volume, "one complete, two complete", false),
+    ] {
+        let nightly = |image| {
+            let mut now = service("job", image, json!({"ReplicatedJob": {}}), mounts.clone());
+            let spec = &mut now.service.spec;
+            spec.labels
+                .insert(shoal_api_types::labels::CRON.into(), "@daily".into());
+            spec.task_template.restart_policy = from_value(json!({"Condition": "none"})).unwrap();
+            now
+        };
+        let (target, live) = (versions(&[nightly("one")]), [nightly("two")]);
+        let failure = Failure {
+            scope: &["job".to_owned()].into(),
+            tasks: &tasks(&live[0], history),
+            records: &[],
+            had_other_image: &Default::default(),
+        };
+        let plan = restore::after_failure(&live, &target, &failure);
+        assert!(plan.stopped.is_empty(), "{history}");
+        assert_eq!(written(&plan) == ["job=one"], returns, "{history}");
+    }
+}
+
+#[test]
 fn a_return_gives_no_old_image_newer_data() {
     let target = versions(&[db("one", "v")]);
     let has_run = "db: its new image has run on its data";
