@@ -252,7 +252,7 @@ part_proxy() {
 
 # Runs Socket.IO's clients against two replicas of its server, with and without the ingress proxy's sticky sessions.
 part_proxy-sessions() {
-  command -v npm >/dev/null || packages nodejs npm
+  use_node
   npm install --silent --ignore-scripts --prefix "$tools/socket.io" socket.io@4.8.4 socket.io-client@4.8.4
   NODE_PATH=$tools/socket.io/node_modules run_proxy_script sessions
 }
@@ -416,7 +416,7 @@ part_scale() {
 # Builds the services of deploy/examples with six clients, on base images made from Debian packages.
 part_examples() {
   packages debootstrap
-  command -v npm >/dev/null || packages nodejs npm
+  use_node
   npm install --silent --prefix "$tools/devcontainers" @devcontainers/cli
   SHOAL_TEST_DEVCONTAINER=$tools/devcontainers/node_modules/.bin/devcontainer cargo_test tests/conformance --ignored examples::
 }

@@ -1,4 +1,5 @@
-// Runs src/**/*.test.ts with Node's test runner. Node 18 cannot load TypeScript, so esbuild translates it first.
+// Runs src/**/*.test.ts with Node's test runner. esbuild translates them first: Node loads neither parameter
+// properties nor imports without an extension.
 import { spawnSync } from "node:child_process";
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -64,7 +64,7 @@ export class LogParser {
       const overlong = bytes.length - at > LINE_BYTES_MAX ? bytes.length : Infinity;
       const end = framed ? start + view.getUint32(at + 4) : bytes.indexOf(LINE_FEED, at) + 1 || overlong;
       if (end > bytes.length) break;
-      for (let body = bytes.subarray(start, end); body.length > 0; ) {
+      for (let body = bytes.subarray(start, end); body.length > 0;) {
         const length = body.indexOf(LINE_FEED) + 1 || body.length;
         this.parse(body.subarray(0, length), stream === 2, lines);
         body = body.subarray(length);
