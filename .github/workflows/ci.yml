@@ -20,7 +20,7 @@ jobs:
     # The tests create containers, cgroups and network namespaces.
     container:
       # A fixed version, because each release of clippy adds warnings.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --cgroupns=host --volume /tmp --volume /var/tmp
     steps:
       - uses: actions/checkout@v7
@@ -58,7 +58,7 @@ jobs:
     steps:
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95 --profile minimal --no-self-update && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal --no-self-update && rustup default 1.100
       - run: cargo test --locked -p shoal-cli-platform
       - run: cargo build --locked -p shoal-cli
       - run: |

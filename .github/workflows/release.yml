@@ -35,8 +35,8 @@ jobs:
       # The program embeds shell scripts for Linux hosts.
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v7
-      - run: rustup toolchain install 1.95 --no-self-update --profile minimal --target ${{ matrix.target }}
-      - run: cargo +1.95 build --release --locked -p shoal-cli --target ${{ matrix.target }}
+      - run: rustup toolchain install 1.100 --no-self-update --profile minimal --target ${{ matrix.target }}
+      - run: cargo +1.100 build --release --locked -p shoal-cli --target ${{ matrix.target }}
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.name }}
@@ -47,7 +47,7 @@ jobs:
     needs: client
     runs-on: ubuntu-24.04
     # Programs built on Debian 12 also run on RHEL 9 and Ubuntu 22.04.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v7
       - name: Check that the tag names the version

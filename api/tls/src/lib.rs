@@ -19,6 +19,8 @@ pub use verify::{authorities, unverified};
 use rustls::crypto::CryptoProvider;
 use std::sync::Arc;
 
+/// ring has no post-quantum key exchange, but the alternative adds a large C library to every build and cross build.
+#[expect(deprecated)]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

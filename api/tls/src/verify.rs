@@ -148,7 +148,6 @@ fn stands_for(
 mod tests {
     use super::*;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
-    use rustls::crypto::ring;
 
     /// As `openssl req -x509` makes it.
     fn authority(name: &str, until: i32) -> CertificateDer<'static> {
@@ -163,7 +162,7 @@ mod tests {
     fn a_trusted_authority_may_itself_be_the_server() {
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_700_000_000));
         let (mine, old) = (authority("r.lan", 2090), authority("r.lan", 2001));
-        let provider = Arc::new(ring::default_provider());
+        let provider = crate::provider();
         let trusted = authorities(&[mine.clone(), old.clone()], false, &provider).expect("verifier");
         let check = |shown: &CertificateDer<'_>, name: &'static str| {
             let name = ServerName::try_from(name).expect("name");

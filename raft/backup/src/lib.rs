@@ -7,8 +7,7 @@
 //! ```
 //! The empty record tells a wrong key from damage further on. The snapshot's last chunk seals it, so a cut is noticed.
 
-use chacha20poly1305::aead::rand_core::RngCore;
-use chacha20poly1305::aead::{Aead, KeyInit, OsRng, Payload};
+use chacha20poly1305::aead::{Aead, Generate, KeyInit, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use shoal_raft_store::{State, snapshot};
 use std::io;
@@ -45,8 +44,7 @@ pub enum Error {
 
 /// The bytes of a backup, piece by piece.
 pub fn encode<'a>(state: &'a State, key: &Key) -> impl Iterator<Item = Result<Vec<u8>, Error>> + use<'a> {
-    let mut header = [NAME, VERSION, &[0; RANDOM_BYTES]].concat();
-    OsRng.fill_bytes(&mut header[RANDOM_AT..]);
+    let header = [NAME, VERSION, &<[u8; RANDOM_BYTES]>::generate()].concat();
     let cipher = Cipher::new(key, header.clone());
     let chunks = std::iter::once(Ok(Vec::new())).chain(snapshot::encode(state, CHUNK_BYTES));
     let records = chunks

@@ -2,8 +2,8 @@
 //!
 //! A locked manager has no such file: it keeps the key sealed elsewhere, and hands it in when it opens the log.
 
-use chacha20poly1305::aead::{KeyInit, OsRng};
-use chacha20poly1305::{Key, XChaCha20Poly1305};
+use chacha20poly1305::XChaCha20Poly1305;
+use chacha20poly1305::aead::{Generate, KeyInit};
 use shoal_node_os::file;
 use std::fs::File;
 use std::io::{self, Read};
@@ -30,7 +30,7 @@ pub struct DataKey(Zeroizing<[u8; 32]>);
 
 impl DataKey {
     pub fn generate() -> DataKey {
-        DataKey(Zeroizing::new(XChaCha20Poly1305::generate_key(&mut OsRng).into()))
+        DataKey(Zeroizing::new(Generate::generate()))
     }
 
     pub fn from_bytes(bytes: &[u8; 32]) -> DataKey {
@@ -47,7 +47,7 @@ impl DataKey {
     }
 
     pub(crate) fn cipher(&self) -> XChaCha20Poly1305 {
-        XChaCha20Poly1305::new(Key::from_slice(&self.0[..]))
+        XChaCha20Poly1305::new(self.as_bytes().into())
     }
 
     /// `None` if there is no such file.

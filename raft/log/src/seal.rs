@@ -1,7 +1,7 @@
 //! Every record on disk is sealed: a format byte, a random nonce, and the ciphertext bound to its table and key.
 
 use crate::key::DataKey;
-use chacha20poly1305::aead::{Aead, AeadCore, OsRng, Payload};
+use chacha20poly1305::aead::{Aead, Generate, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use std::io;
 
@@ -33,7 +33,7 @@ impl Sealer {
 
     /// `table` and `key` are authenticated with the record, so one record cannot stand for another.
     pub fn seal(&self, table: &'static str, key: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
-        let nonce = XChaCha20Poly1305::generate_nonce(&mut OsRng);
+        let nonce = XNonce::generate();
         let payload = Payload {
             msg: plain,
             aad: &bound(table, key),
@@ -59,8 +59,9 @@ impl Sealer {
             msg: &record[1 + NONCE..],
             aad: &bound(table, key),
         };
+        let nonce = XNonce::from_fn(|at| record[1 + at]);
         self.0
-            .decrypt(XNonce::from_slice(&record[1..=NONCE]), payload)
+            .decrypt(&nonce, payload)
             .map_err(|_| Unsealed::Damaged { table })
     }
 }

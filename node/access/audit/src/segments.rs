@@ -61,11 +61,11 @@ impl Segments {
             .mode(0o600)
             .open(&path)?;
         let mut bytes = file.metadata()?.len();
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if let Some(offset) = bytes.checked_sub(1) {
             file.read_exact_at(&mut last, offset)?;
         }
-        if last != [b'\n'] {
+        if last != *b"\n" {
             file.write_all(b"\n")?;
             bytes += 1;
         }

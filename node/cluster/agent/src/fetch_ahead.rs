@@ -17,7 +17,7 @@ pub(crate) async fn run(
     loop {
         let ordered = wanted.wait_for(|now| now.task.next != answered);
         let Ok(task) = ordered.await.map(|now| now.task.clone()) else {
-            return std::future::pending().await;
+            match std::future::pending::<Infallible>().await {}
         };
         answered = None;
         let Some(next) = &task.next else { continue };

@@ -1,6 +1,5 @@
 //! Tries TLS on a task's port, as the proxies will.
 
-use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, Error, RootCertStore};
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -13,7 +12,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 static CONNECTOR: LazyLock<TlsConnector> = LazyLock::new(|| {
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    #[expect(deprecated, reason = "ring, as in `shoal_api_tls::provider`")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider supports them")
         .with_root_certificates(RootCertStore::empty())

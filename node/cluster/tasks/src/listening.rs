@@ -169,7 +169,7 @@ pub async fn hasten_health_check(
     container: &ContainerInspect,
 ) -> Infallible {
     if !labels::ServiceOptions::of(&task.service.labels).compose {
-        return std::future::pending().await;
+        match std::future::pending::<Infallible>().await {}
     }
     let mode = &container.host_config.network_mode;
     let has_own_network =

@@ -359,7 +359,8 @@ impl Removal<'_> {
                 "must be forced",
                 "image is referenced in multiple repositories".to_owned(),
             )
-        } else if let Some(user) = users().next().filter(|_| !self.force) {
+        } else {
+            let user = users().next().filter(|_| !self.force)?;
             (
                 "must be forced",
                 format!(
@@ -367,8 +368,6 @@ impl Removal<'_> {
                     short(&user.container)
                 ),
             )
-        } else {
-            return None;
         };
         Some(Error::Conflict(format!(
             "conflict: unable to delete {} ({how}) - {why}",

@@ -17,8 +17,9 @@ static INSIDE: LazyLock<bool> = LazyLock::new(|| {
 
 /// The user ids and the group ids that exist in the namespace.
 static MAPPED: LazyLock<[Vec<RangeInclusive<u32>>; 2]> = LazyLock::new(|| {
-    ["/proc/self/uid_map", "/proc/self/gid_map"]
-        .map(|path| std::fs::read_to_string(path).map_or(vec![0..=u32::MAX], |map| ranges(&map)))
+    ["/proc/self/uid_map", "/proc/self/gid_map"].map(|path| {
+        std::fs::read_to_string(path).map_or(Vec::from_iter(Some(0..=u32::MAX)), |map| ranges(&map))
+    })
 });
 
 /// Whether the user namespace is another than the machine's initial one.

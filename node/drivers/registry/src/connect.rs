@@ -148,7 +148,6 @@ impl Write for Stream {
 mod tests {
     use super::*;
     use rustls::ServerConfig;
-    use rustls::crypto::ring;
     use rustls::pki_types::PrivatePkcs8KeyDer;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
@@ -156,7 +155,7 @@ mod tests {
 
     /// Says `hello` on a connection through a proxy, and returns what comes back.
     async fn through(proxy: &str, uri: &str) -> std::result::Result<String, Failed> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = shoal_api_tls::provider();
         let tls =
             ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
         let tls = tls
@@ -194,7 +193,7 @@ mod tests {
         let key = rcgen::KeyPair::generate().expect("key");
         let own = rcgen::CertificateParams::new(vec!["proxy".to_owned()]).expect("parameters");
         let own = own.self_signed(&key).expect("certificate").der().clone();
-        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = ServerConfig::builder_with_provider(shoal_api_tls::provider());
         let builder = builder.with_safe_default_protocol_versions().expect("versions");
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
         let config = builder.with_no_client_auth().with_single_cert(vec![own], key);

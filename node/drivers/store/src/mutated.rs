@@ -27,7 +27,12 @@ fn layers() {
         let mut bytes = input.to_vec();
         // Half of them with sums that fit: what is behind the sum is to be reached.
         if input.len().is_multiple_of(2) {
-            for block in bytes.chunks_exact_mut(512).filter(|b| &b[257..262] == b"ustar") {
+            for block in bytes
+                .as_chunks_mut::<512>()
+                .0
+                .iter_mut()
+                .filter(|b| &b[257..262] == b"ustar")
+            {
                 block[148..156].fill(b' ');
                 let sum: u32 = block.iter().map(|b| u32::from(*b)).sum();
                 block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());

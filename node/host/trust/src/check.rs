@@ -130,7 +130,7 @@ impl Trust {
         };
         let mut id = None;
         let trusted = |peer: Peer| {
-            id = Some(peer.id).filter(|_| peer.is_trusted);
+            id = peer.is_trusted.then_some(peer.id);
             id.is_some()
         };
         self.query_peers(&[exact(name).to_string()], trusted).await;

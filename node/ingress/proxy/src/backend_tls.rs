@@ -1,7 +1,7 @@
 //! TLS towards a task that speaks nothing else. Its certificate is not verified: the table says whose address it is.
 
+use crate::tls::provider;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use std::io::{self, ErrorKind};
@@ -31,7 +31,7 @@ pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 fn connector(protocol: &str) -> TlsConnector {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .expect("the provider supports them")
         .dangerous()
@@ -91,8 +91,6 @@ impl ServerCertVerifier for AnyCertificate {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider()
-            .signature_verification_algorithms
-            .supported_schemes()
+        provider().signature_verification_algorithms.supported_schemes()
     }
 }

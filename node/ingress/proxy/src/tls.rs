@@ -2,7 +2,8 @@
 
 use crate::shared::Shared;
 use rustls::ServerConfig;
-use rustls::crypto::ring::{Ticketer, default_provider};
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::Ticketer;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -11,8 +12,13 @@ use std::fmt;
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 
+#[expect(deprecated, reason = "ring, as in `shoal_api_tls::provider`")]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 pub fn acceptor(shared: &'static Shared) -> Result<TlsAcceptor, rustls::Error> {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(Resolver {
@@ -32,7 +38,7 @@ pub fn parse(pem: &[u8]) -> Result<CertifiedKey, String> {
         .ok()
         .filter(|chain| !chain.is_empty())
         .ok_or("it has no certificate in PEM")?;
-    CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| match error {
+    CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => "its key does not belong to its first certificate".into(),
         other => other.to_string(),
     })

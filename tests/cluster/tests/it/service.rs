@@ -242,9 +242,9 @@ fn service_logs_come_from_every_node() {
         "echo said; sleep 1000",
     ]);
     c.await_running(0, "l", 4, SOON);
-    for asked in 0..2 {
+    for asked in &c.hosts[..2] {
         eventually("four lines", SOON, || {
-            let logs = c.hosts[asked].docker_ok(&["service", "logs", "l"]);
+            let logs = asked.docker_ok(&["service", "logs", "l"]);
             (logs.lines().filter(|l| l.ends_with("said")).count() == 4).then_some(())
         });
     }

@@ -206,14 +206,11 @@ fn a_stranger_reaches_published_ports_and_nothing_else() {
         );
     }
     check(&cluster, "after a flush");
-    for n in 0..2 {
-        cluster.hosts[n].kill();
-        let flush = cluster.hosts[n]
-            .command("nft")
-            .args(["flush", "ruleset"])
-            .status();
+    for host in &mut cluster.hosts[..2] {
+        host.kill();
+        let flush = host.command("nft").args(["flush", "ruleset"]).status();
         assert!(flush.is_ok_and(|s| s.success()));
-        cluster.hosts[n].start();
+        host.start();
     }
     cluster.await_ready(2);
     check(&cluster, "after a flush and a restart");

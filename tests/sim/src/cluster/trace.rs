@@ -12,7 +12,7 @@ pub struct Trace {
 impl Trace {
     pub fn entry(&mut self, index: u64, term: u64, payload: &[u8]) {
         self.entries += 1;
-        self.hash.update([b'E']);
+        self.hash.update(b"E");
         self.hash.update(index.to_be_bytes());
         self.hash.update(term.to_be_bytes());
         self.hash.update(Sha256::digest(payload));
@@ -20,7 +20,7 @@ impl Trace {
 
     pub fn decision(&mut self, at: u64, by: u64, proposals: &[Vec<u8>]) {
         self.decisions += 1;
-        self.hash.update([b'D']);
+        self.hash.update(b"D");
         self.hash.update(at.to_be_bytes());
         self.hash.update(by.to_be_bytes());
         for proposal in proposals {

@@ -12,7 +12,7 @@ const UNCONFIRMED_INTERVAL: u64 = 20;
 
 /// Runs until it is dropped.
 pub(crate) async fn run(manager: &Manager) {
-    for round in 1.. {
+    for round in 1..=u64::MAX {
         tokio::time::sleep(WAITING_INTERVAL).await;
         if let Err(error) = look(manager, round % UNCONFIRMED_INTERVAL == 0).await {
             tracing::debug!(error = error.message, "could not survey the nodes' volumes");

@@ -280,7 +280,7 @@ fn ignored_protection_is_named() {
         container
             .labels
             .extend(pairs.map(|(key, value)| (format!("traefik.http.{key}"), value.to_owned())));
-        crate::advice::of(&spec, Some(&spec).filter(|_| !is_new)).join("\n")
+        crate::advice::of(&spec, (!is_new).then_some(&spec)).join("\n")
     };
     let basic = "middlewares.m.basicAuth.users=ann:hidden routers.r.middlewares=m@docker";
     for (labels, traefik, is_new, expected) in [

@@ -104,8 +104,8 @@ fn neighbour_advertisement(address: Ipv6Addr, mac: [u8; 6]) -> Frame {
 
 /// The Internet checksum of an even number of bytes.
 fn checksum(bytes: &[u8]) -> u16 {
-    let word = |pair: &[u8]| u32::from(pair[0]) << 8 | u32::from(pair[1]);
-    let mut sum: u32 = bytes.chunks_exact(2).map(word).sum();
+    let word = |pair: &[u8; 2]| u32::from(u16::from_be_bytes(*pair));
+    let mut sum: u32 = bytes.as_chunks().0.iter().map(word).sum();
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);
     }

@@ -142,7 +142,7 @@ fn gains(bytes: &[u8]) -> bool {
 /// How far bytes are from being equally often: 1 if they are.
 fn unevenness(bytes: &[u8]) -> f64 {
     let mut counts = [[0u32; 256]; 2];
-    for pair in bytes.chunks_exact(2) {
+    for pair in bytes.as_chunks::<2>().0 {
         counts[0][usize::from(pair[0])] += 1;
         counts[1][usize::from(pair[1])] += 1;
     }

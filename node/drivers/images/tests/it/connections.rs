@@ -62,6 +62,7 @@ const HUB: &str = "registry-1.docker.io";
 /// TLS for `registry.test` and the Hub in front of `backend`; with `clients` only for those whom that authority knows.
 async fn tls(backend: String, authority: &Authority, clients: Option<&Authority>) -> String {
     let (certificate, key) = authority.sign(&["registry.test", HUB]);
+    #[expect(deprecated, reason = "ring, as in `shoal_api_tls::provider`")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()

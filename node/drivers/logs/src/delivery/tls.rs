@@ -59,7 +59,7 @@ impl Trust {
             (false, path) => tls::Trust::Only(Path::new(path)),
         };
         let own = (Path::new(&self.certificate), Path::new(&self.key));
-        let own = Some(own).filter(|_| !self.certificate.is_empty());
+        let own = (!self.certificate.is_empty()).then_some(own);
         tls::client(trust, own).map_err(|error| match error {
             tls::Error::File(error) => io::Error::other(format!("cannot use {error}")),
             error => io::Error::other(error),

@@ -40,10 +40,7 @@ fn cuts_long_lines_at_16_kib() {
     let dir = tempfile::tempdir().expect("dir");
     let path = dir.path().join("c-json.log");
     let mut log = crate::open(&path, Rotation::default()).expect("open");
-    let long: Vec<u8> = (0..40_000)
-        .map(|i| b'a' + (i % 26) as u8)
-        .chain([b'\n'])
-        .collect();
+    let long: Vec<u8> = (0..40_000).map(|i| b'a' + (i % 26) as u8).chain(*b"\n").collect();
     for piece in long.chunks(1000) {
         log.write(Stream::Stdout, piece, at(0)).expect("write");
     }

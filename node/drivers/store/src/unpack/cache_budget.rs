@@ -26,7 +26,7 @@ impl CacheBudget {
         size < LARGE
             || self
                 .0
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left)
+                .try_update(Ordering::Relaxed, Ordering::Relaxed, left)
                 .is_ok()
     }
 }

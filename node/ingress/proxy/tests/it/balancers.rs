@@ -57,7 +57,7 @@ impl ServerCertVerifier for Credulous {
 
 /// As nginx does by default: it sends no name, and verifies nothing.
 async fn nameless(stream: TcpStream) -> TlsStream<TcpStream> {
-    let config = rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+    let config = rustls::ClientConfig::builder_with_provider(crate::provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .dangerous()

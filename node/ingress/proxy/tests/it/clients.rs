@@ -21,8 +21,7 @@ pub type Body = UnsyncBoxBody<Bytes, hyper::Error>;
 
 impl Proxy {
     pub async fn tls(&self, name: &str, protocol: &str) -> io::Result<TlsStream<TcpStream>> {
-        let config =
-            rustls::ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+        let config = rustls::ClientConfig::builder_with_provider(crate::provider());
         let config = config.with_safe_default_protocol_versions().unwrap();
         let mut config = config
             .with_root_certificates(self.roots.clone())

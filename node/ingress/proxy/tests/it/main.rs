@@ -15,3 +15,8 @@ mod rules;
 mod silence;
 mod tasks;
 mod untidy;
+
+#[expect(deprecated, reason = "ring, as in `shoal_api_tls::provider`")]
+fn provider() -> std::sync::Arc<rustls::crypto::CryptoProvider> {
+    rustls::crypto::ring::default_provider().into()
+}

@@ -28,8 +28,8 @@ fn back_up_all(host: &Host) {
 #[ignore = "slow: tests/run long data"]
 fn a_node_reports_the_backups_that_end_with_its_membership() {
     let mut c = Cluster::form_with_tool(2, 2, Tool::Restic);
-    for index in 1..4 {
-        run_with_data(&c.hosts[index], &format!("db{index}"));
+    for (index, host) in c.hosts.iter().enumerate().skip(1) {
+        run_with_data(host, &format!("db{index}"));
     }
     back_up_all(&c.hosts[0]);
     shoal(&c.hosts[2], "swarm leave", 0, &["db2", ENDED]);

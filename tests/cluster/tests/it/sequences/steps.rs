@@ -278,7 +278,7 @@ fn choose(rng: &mut ChaCha8Rng) -> Action {
     let role = pick(rng, &Role::ALL);
     let tool = pick(rng, &[Tool::Shoal, Tool::Docker]);
     let (home, away) = (Place(role, 0), Place(role, rng.random_range(1..3)));
-    let (flag, lines) = (rng.random(), rng.random_range(1..6));
+    let (flag, lines) = (rng.random::<bool>(), rng.random_range(1..6));
     let outage = pick(rng, &[Outage::Shutdown, Outage::Crash, Outage::DaemonKilled]);
     let prune = pick(rng, &[Prune::AnonymousVolumes, Prune::AllVolumes, Prune::System]);
     let interrupted = pick(
@@ -297,7 +297,7 @@ fn choose(rng: &mut ChaCha8Rng) -> Action {
         Action::Scale(role, 0), Action::Scale(role, 0), Action::Remove(tool), Action::RemoveAndDeploy(tool),
         Action::Rollback, Action::RollbackService(role),
         Action::Drain { node: home, move_volumes: true }, Action::Drain { node: home, move_volumes: false },
-        Action::Move(away), Action::Move(away), Action::Backup, Action::Restore(Some(restored).filter(|_| flag)),
+        Action::Move(away), Action::Move(away), Action::Backup, Action::Restore(flag.then_some(restored)),
         Action::Prune(home, prune), Action::Interrupt(interrupted, lines), Action::Down(home, outage), Action::Down(home, outage),
     ];
     pick(rng, &actions)
@@ -344,10 +344,12 @@ fn choose_endurance(rng: &mut ChaCha8Rng) -> Action {
 fn choose_release(rng: &mut ChaCha8Rng) -> Action {
     let flaw = pick(rng, &[Flaw::Exits, Flaw::NoProgram, Flaw::Unhealthy]);
     let victim = pick(rng, &[Victim::Client, Victim::Leader]);
+    let (role, is_flawed) = (pick(rng, &Role::ALL), rng.random_bool(0.7));
+    let (changes_image, lines) = (rng.random_bool(0.3), rng.random_range(2..16));
     Action::Release(Release {
-        flaw: Some((pick(rng, &Role::ALL), flaw)).filter(|_| rng.random_bool(0.7)),
-        changes_image: rng.random_bool(0.3),
-        kill: Some((victim, rng.random_range(2..16))).filter(|_| rng.random_bool(0.8)),
+        flaw: is_flawed.then_some((role, flaw)),
+        changes_image,
+        kill: rng.random_bool(0.8).then_some((victim, lines)),
     })
 }
 

@@ -53,7 +53,11 @@ impl Visitor {
         roots
             .add(CertificateDer::from_pem_slice(root.as_bytes()).unwrap())
             .unwrap();
-        let tls = ClientConfig::builder()
+        #[expect(deprecated, reason = "ring, as in `shoal_api_tls::provider`")]
+        let provider = rustls::crypto::ring::default_provider();
+        let tls = ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
             .with_root_certificates(roots)
             .with_no_client_auth();
         let none = Results {

@@ -37,7 +37,7 @@ async fn each_route_has_its_own_port_and_protocol() {
 fn https_task() -> SocketAddr {
     let made = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-    let config = rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = rustls::ServerConfig::builder_with_provider(crate::provider());
     let config = config
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -293,9 +293,8 @@ impl User<'_> {
         cluster.watch.borrow_mut().asked.extend(wanted.clone());
         cluster.changed.notify_one();
         let term = cluster.term.get();
-        cluster
-            .fuse
-            .set(Some(self.dice.below(24)).filter(|_| self.dice.chance(50)));
+        let fuse = self.dice.below(24);
+        cluster.fuse.set(self.dice.chance(50).then_some(fuse));
         if self.dice.chance(20) && !self.wait_at_most(20_000).await? {
             cluster.kill_leader();
         }
