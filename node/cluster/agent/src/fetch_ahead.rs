@@ -4,7 +4,6 @@ use crate::runner::{Shared, Wanted};
 use parking_lot::Mutex;
 use shoal_raft_objects::TaskStatus;
 use shoal_raft_objects::task::Fetched;
-use std::convert::Infallible;
 use tokio::sync::watch;
 
 /// Takes no permit: a registry that stalls must not keep tasks from starting or stopping.
@@ -12,12 +11,12 @@ pub(crate) async fn run(
     shared: &Shared,
     mut wanted: watch::Receiver<Wanted>,
     status: &Mutex<TaskStatus>,
-) -> Infallible {
+) -> ! {
     let mut answered = None;
     loop {
         let ordered = wanted.wait_for(|now| now.task.next != answered);
         let Ok(task) = ordered.await.map(|now| now.task.clone()) else {
-            match std::future::pending::<Infallible>().await {}
+            std::future::pending::<!>().await
         };
         answered = None;
         let Some(next) = &task.next else { continue };

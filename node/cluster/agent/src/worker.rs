@@ -310,7 +310,7 @@ impl Worker {
             let (wanted, status) = (runner.wanted.clone(), runner.status.clone());
             tokio::select! {
                 () = worker.stop.cancelled() => return,
-                never = fetch_ahead::run(&worker.shared, wanted, &status) => match never {},
+                never = fetch_ahead::run(&worker.shared, wanted, &status) => never,
                 () = runner.run() => {}
             }
             worker.shared.networks.set_down(&id, false);

@@ -68,7 +68,7 @@ pub(crate) async fn shutdown(runner: &TaskRunner, task: &Task) -> Result<(), Tas
     let name = task.name();
     let stopped = tokio::select! {
         stopped = runner.containers.stop(&name, stop_options(task)) => stopped,
-        never = lingering::reset(runner, task) => match never {},
+        never = lingering::reset(runner, task) => never,
         () = await_unrecorded_end(runner, task) => Ok(()),
     };
     match stopped {

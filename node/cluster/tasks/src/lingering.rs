@@ -6,14 +6,13 @@ use crate::listening::{http_ports, ingress_attachment};
 use crate::runner::{TaskRunner, fatal};
 use shoal_node_agent::TaskError;
 use shoal_raft_objects::Task;
-use std::convert::Infallible;
 use std::time::Duration;
 
 /// The time that the ordinary requests of such a proxy get after the stop signal.
 const FINISH: Duration = Duration::from_secs(3);
 
 /// Runs beside the stop.
-pub(crate) async fn reset(runner: &TaskRunner, task: &Task) -> Infallible {
+pub(crate) async fn reset(runner: &TaskRunner, task: &Task) -> ! {
     if task.urgent_stop {
         let error = loop {
             tokio::time::sleep(FINISH).await;

@@ -11,7 +11,6 @@ use shoal_node_core_host::task::routed_port::{
 use shoal_node_core_host::task::{start, unpublished_ports};
 use shoal_raft_objects::{Attachment, PortConfig, Task};
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -163,13 +162,9 @@ pub async fn await_reachable(
 
 /// Has a Compose task's health checked from the moment that it listens, so that its clients need not wait for a whole interval.
 /// Not earlier: the temporary server of a database's first start passes checks, and listens only on loopback or a socket file.
-pub async fn hasten_health_check(
-    runner: &TaskRunner,
-    task: &Task,
-    container: &ContainerInspect,
-) -> Infallible {
+pub async fn hasten_health_check(runner: &TaskRunner, task: &Task, container: &ContainerInspect) -> ! {
     if !labels::ServiceOptions::of(&task.service.labels).compose {
-        match std::future::pending::<Infallible>().await {}
+        std::future::pending::<!>().await
     }
     let mode = &container.host_config.network_mode;
     let has_own_network =

@@ -107,7 +107,7 @@ pub(crate) async fn await_ready(
     let ready = async {
         tokio::select! {
             healthy = health::await_healthy(system, containers, task, report_delay) => healthy?,
-            never = listening::hasten_health_check(runner, task, &container) => match never {},
+            never = listening::hasten_health_check(runner, task, &container) => never,
         }
         tokio::select! {
             biased;
