@@ -33,7 +33,7 @@ impl Client {
 
     /// Creates a key, which is never sent, and fills in the certificate request for it.
     pub async fn add_user(&self, mut request: AddUser) -> Result<(UserAdded, UserCredentials)> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         request.csr = CertificateParams::default().serialize_request(&key)?.pem()?;
         let added: UserAdded = self.submit("/shoal/users", &request).await?;
         let credentials = UserCredentials {

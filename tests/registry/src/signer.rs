@@ -44,8 +44,8 @@ pub struct Signer {
 impl Signer {
     pub fn generate() -> Signer {
         let (key, root_key) = (
-            KeyPair::generate().expect("a key"),
-            KeyPair::generate().expect("a key"),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
         );
         let mut ca = CertificateParams::default();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -16,7 +16,7 @@ pub struct Request {
 impl Request {
     pub fn new() -> Result<Self, Error> {
         let make = |what| move |source| Error::Make { what, source };
-        let key = KeyPair::generate().map_err(make("a node's key"))?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(make("a node's key"))?;
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         let csr = params
@@ -42,5 +42,17 @@ impl Request {
             true => Ok(()),
             false => Err(Error::Request(rcgen::Error::UnsupportedInCsr)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The library's default has changed in a patch release.
+    #[test]
+    fn a_nodes_key_has_the_curve_of_earlier_releases() {
+        let key = KeyPair::from_pem(&Request::new().unwrap().key_pem).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
 }

@@ -44,7 +44,7 @@ impl Root {
             what: "the cluster's root certificate",
             source,
         };
-        let key = KeyPair::generate().map_err(make)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(make)?;
         let mut name = DistinguishedName::new();
         // cfssl writes the name as a printable string when it cross-signs, and names in a chain are compared byte by byte.
         let common_name = "swarm-ca".try_into().map_err(make)?;

@@ -16,7 +16,7 @@ const SERVER_VALIDITY: Duration = Duration::from_secs(90 * 24 * 3600);
 
 pub fn create_ca(now: SystemTime) -> Result<RootCa, Error> {
     let make = failed("the users' CA");
-    let key = KeyPair::generate().map_err(make)?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(make)?;
     let mut params = named(CertificateParams::default(), "Shoal users CA", now, ROOT_VALIDITY);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];

@@ -50,7 +50,10 @@ pub(crate) async fn issue(store: &Store, hosts: &[String]) -> Result<()> {
 
 /// Its dates are fixed: users install it on their devices once, and a wrong clock must not spoil it.
 fn new_root(cluster: &str) -> Result<KeyedChain> {
-    let (key, mut params) = (KeyPair::generate()?, CertificateParams::default());
+    let (key, mut params) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        CertificateParams::default(),
+    );
     params
         .distinguished_name
         .push(DnType::CommonName, format!("Shoal internal CA {cluster:.12}"));
@@ -66,7 +69,10 @@ fn new_root(cluster: &str) -> Result<KeyedChain> {
 
 fn sign(root: &KeyedChain, host: &str, now: Time) -> Result<Bundle> {
     let issuer = Issuer::from_ca_cert_pem(&root.chain, KeyPair::from_pem(&root.key.0)?)?;
-    let (key, mut params) = (KeyPair::generate()?, CertificateParams::new([host.to_owned()])?);
+    let (key, mut params) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        CertificateParams::new([host.to_owned()])?,
+    );
     params
         .distinguished_name
         .push(DnType::CommonName, format!("{host:.COMMON_NAME_CHARS_MAX$}"));

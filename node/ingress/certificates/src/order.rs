@@ -95,7 +95,7 @@ async fn open(acme: &Acme, account: &Account, host: &str) -> Result<(Order, Secr
     let stored = certificate::Order {
         directory: directory.clone(),
         url: order.url().into(),
-        key: Secret(KeyPair::generate()?.serialize_pem()),
+        key: Secret(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem()),
         started_at: now,
         challenges: Vec::new(),
     };

@@ -47,9 +47,15 @@ pub fn parse(pem: &[u8]) -> Result<CertifiedKey, String> {
 /// For load balancers and health checks that send no name and verify nothing. A site's certificate would tell a scanner of
 /// addresses what runs here.
 fn nameless() -> Result<CertifiedKey, String> {
-    let made = rcgen::generate_simple_self_signed(["shoal-proxy.invalid".to_owned()])
+    let make = || -> Result<String, rcgen::Error> {
+        // Every client supports this curve, which is not the library's default.
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let params = rcgen::CertificateParams::new(["shoal-proxy.invalid".to_owned()])?;
+        Ok(key.serialize_pem() + params.self_signed(&key)?.pem().as_str())
+    };
+    let pem = make()
         .map_err(|error| format!("could not create the certificate for clients without a name: {error}"))?;
-    parse((made.signing_key.serialize_pem() + made.cert.pem().as_str()).as_bytes())
+    parse(pem.as_bytes())
 }
 
 struct Resolver {

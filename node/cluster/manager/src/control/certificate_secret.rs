@@ -21,13 +21,17 @@ impl Control {
             }
             let data = match shared::content(state, spec).map_err(Error::invalid)? {
                 Some(data) => data,
-                None => {
-                    let own = rcgen::generate_simple_self_signed([host.clone()]).map_err(Error::internal)?;
-                    (own.cert.pem() + &own.signing_key.serialize_pem()).into()
-                }
+                None => self_signed(&host).map_err(Error::internal)?.into(),
             };
             Ok((certificate::store(state, id, spec, data, &mut Ids), ()))
         };
         self.manager.ledger.change(decide).await
     }
+}
+
+/// The certificate and its key, as PEM.
+fn self_signed(host: &str) -> std::result::Result<String, rcgen::Error> {
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let certificate = rcgen::CertificateParams::new([host.to_owned()])?.self_signed(&key)?;
+    Ok(certificate.pem() + &key.serialize_pem())
 }
