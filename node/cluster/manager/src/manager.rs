@@ -16,8 +16,7 @@ use shoal_node_drivers_certs::{Identity, KnownManagers};
 use shoal_node_drivers_plugins::Plugins;
 use shoal_raft_consensus::{Member, Peer};
 use shoal_raft_objects::node::ManagerStatus;
-use shoal_raft_objects::{Node, NodeId, NodeState, RaftId, Refusal, Role, Time, Write};
-use std::collections::BTreeMap;
+use shoal_raft_objects::{Node, NodeId, NodeState, RaftId, Refusal, Role, Write};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -42,8 +41,6 @@ pub struct Manager {
     pub(crate) images: Arc<Resolver>,
     pub(crate) moves: crate::move_progress::Progress,
     pub(crate) stack_locks: parking_lot::Mutex<shoal_node_core_cluster::stack_locks::StackLocks>,
-    /// When each node first reported on a standby copy to this manager, by the swarm's clock.
-    pub(crate) first_standby_reports: parking_lot::Mutex<BTreeMap<NodeId, Time>>,
     pub(crate) stack_outputs: crate::stack_output::StackOutputs,
     /// Held while a revision gets its number.
     pub(crate) stack_submissions: tokio::sync::Mutex<()>,

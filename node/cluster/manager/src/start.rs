@@ -31,7 +31,6 @@ impl Manager {
             images: Arc::new(Resolver::new(ledger.clone(), sessions.clone())),
             moves: Default::default(),
             stack_locks: Default::default(),
-            first_standby_reports: Default::default(),
             stack_outputs: Default::default(),
             stack_submissions: Default::default(),
             stack_submitted: Default::default(),

@@ -38,7 +38,7 @@ async fn lead(world: &World, dispatcher: &Dispatcher, ids: &mut Ids) {
         let update = relay.borrow_mut().take_update(consensus.has_quorum(), uptime());
         memory.receive(update, timing, time());
         if memory.has_judged_all(&view) {
-            relay.borrow_mut().end_cold_start();
+            relay.borrow_mut().end_cold_start(uptime());
         }
         for change in changes {
             match change {

@@ -68,16 +68,15 @@ impl Control {
     pub(crate) async fn store_standby_report(&self, node: &NodeId, report: &StandbyReport) -> Result<()> {
         // The report's ages count from its arrival, however long the write takes.
         let now = self.manager.ledger.now();
-        let first_reports = &self.manager.first_standby_reports;
+        let warm_for = self.manager.heartbeats.warm_for();
         let decide = |state: &State| {
-            let record = state.standby(&report.id);
-            let first = record.and_then(|record| first_reports.lock().get(&record.owner).copied());
-            let owner_heard = first.map(|at| now.clock.since(at)).unwrap_or_default();
+            let owner = state
+                .standby(&report.id)
+                .and_then(|record| state.node(&record.owner));
+            let owner_up = owner.map(|node| now.clock.since(node.status.since));
+            let owner_heard = owner_up.unwrap_or_default().min(warm_for);
             Ok((standby::report(state, node, report, now, owner_heard), ()))
         };
-        self.manager.ledger.change(decide).await?;
-        let mut first_reports = first_reports.lock();
-        first_reports.entry(node.clone()).or_insert(now.clock);
-        Ok(())
+        self.manager.ledger.change(decide).await
     }
 }

@@ -141,6 +141,11 @@ impl Heartbeats {
         self.relay.lock().is_cold_start()
     }
 
+    /// On any manager: for how long it has known that each node was heard of or marked down.
+    pub fn warm_for(&self) -> std::time::Duration {
+        self.relay.lock().warm_for(uptime())
+    }
+
     pub fn receive_report(&self, from: &NodeId, request: HeardRequest, state: &State) {
         let ids = |nodes: Vec<String>| nodes.into_iter().map(NodeId::from).collect();
         let networks_applied = request.networks_applied.into_iter();
@@ -160,7 +165,7 @@ impl Heartbeats {
         let update = self.relay.lock().take_update(has_quorum, uptime());
         memory.receive(update, Timing::of(view), now);
         if self.is_cold_start() && memory.has_judged_all(view) {
-            self.relay.lock().end_cold_start();
+            self.relay.lock().end_cold_start(uptime());
         }
     }
 

@@ -16,8 +16,8 @@ const LIST_MAX: usize = 32;
 const AGE_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// Returns no writes if the report has no news, or concerns an order that `node` does not have in `state`. Only an
-/// order of a later epoch counts without one. `owner_heard` is the time since the record's owner first reported to this
-/// manager, or zero if it has not since the manager started.
+/// order of a later epoch counts without one. `owner_heard` is how long the record's owner has had its present status,
+/// not counting the time before the end of the managers' cold start.
 pub fn report(
     state: &State,
     node: &NodeId,

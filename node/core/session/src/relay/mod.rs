@@ -128,8 +128,8 @@ pub struct Relay {
     awaited: (Ticket, Duration),
     /// The last other manager that accepted a report, and when.
     followed: Option<(NodeId, Duration)>,
-    /// The cluster is known to be past its cold start.
-    warm: bool,
+    /// Since when the cluster is known to be past its cold start.
+    warm_since: Option<Duration>,
 }
 
 /// The sessions' side.
@@ -241,7 +241,8 @@ impl Relay {
         } = outcome
         {
             self.freshness.record(applied, own_index, began);
-            (self.round.accepted, self.warm, self.followed) = (true, !cold_start, Some((leader, now)));
+            (self.round.accepted, self.followed) = (true, Some((leader, now)));
+            self.warm_since = self.warm_since.or(Some(now)).filter(|_| !cold_start);
             if !self.is_led(now) {
                 return End::All;
             }
@@ -322,7 +323,7 @@ impl Relay {
             .take()
             .filter(|(_, at)| now < *at + self.timing.contact_timeout());
         Takeover {
-            cold_start: !self.warm,
+            cold_start: self.is_cold_start(),
             former: recent
                 .map(|(node, at)| (node, now.saturating_sub(at).min(self.timing.election_credit()))),
         }
@@ -330,11 +331,15 @@ impl Relay {
 
     /// Followers receive this with each response, so that it outlasts another election.
     pub fn is_cold_start(&self) -> bool {
-        !self.warm
+        self.warm_since.is_none()
     }
 
-    pub fn end_cold_start(&mut self) {
-        self.warm = true;
+    pub fn warm_for(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.warm_since.unwrap_or(now))
+    }
+
+    pub fn end_cold_start(&mut self, now: Duration) {
+        self.warm_since.get_or_insert(now);
     }
 
     pub fn receive_report(&mut self, from: &NodeId, report: Report, now: Duration) {
@@ -371,7 +376,8 @@ impl Relay {
         };
         let mut signals = self.inbox.signals.iter();
         !self.inbox.networks_applied.is_empty()
-            || signals.any(|(id, (signal, _))| !self.warm || *signal != Signal::Alive || is_absent(id))
+            || signals
+                .any(|(id, (signal, _))| self.is_cold_start() || *signal != Signal::Alive || is_absent(id))
     }
 
     pub fn take_update(&mut self, has_quorum: bool, now: Duration) -> Update {

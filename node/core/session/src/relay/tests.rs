@@ -58,6 +58,8 @@ fn a_follower_inherits_the_cold_start_until_it_is_over() {
         accepted_round(&mut relay, cold_start, ms(0));
         let takeover = relay.take_over(ms(700));
         assert_eq!(takeover.cold_start, cold_start);
+        relay.end_cold_start(ms(800));
+        assert_eq!(relay.warm_for(ms(900)), ms(if cold_start { 100 } else { 900 }));
         assert_eq!(takeover.former, Some(("leader".into(), ms(700))));
     }
 }

@@ -53,7 +53,13 @@ fn revert_failover(c: &mut Cluster, head_start: Duration) -> (usize, usize) {
     c.hosts[owner].start();
     await_exec(&c.hosts[0], "db.1", "cat /d/f", "old");
     sh(&c.hosts[0], "exec db.1", "echo diverged >/d/f");
-    std::thread::sleep(head_start);
+    if !head_start.is_zero() {
+        // The head start counts once the managers know of every node.
+        eventually("the promoted node is down", LIMIT, || {
+            ok(&c.hosts[0], "node ls").contains("Down").then_some(())
+        });
+        std::thread::sleep(head_start);
+    }
     c.hosts[standby].start();
     (owner, standby)
 }
