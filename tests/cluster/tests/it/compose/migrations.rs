@@ -127,7 +127,9 @@ fn one_that_keeps_failing(p: &Project<'_>) {
     let before = tasks();
     run_ok(&mut p.host.shoal_command(&["service", "run", "late_cleanup"]));
     std::thread::sleep(std::time::Duration::from_secs(2));
-    assert_eq!(tasks(), before, "the migration was tried again");
+    // The stop removes the interrupted attempt, possibly only now.
+    let is_known = |task: &str| before.contains(task);
+    assert!(tasks().lines().all(is_known), "the migration was tried again");
     p.edit("compose.yaml", "VERSION: \"2\"", "VERSION: \"1\"");
     p.expect(DEPLOY, 0, &[]);
 }
