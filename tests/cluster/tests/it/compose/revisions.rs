@@ -344,7 +344,12 @@ x-quick: &quick
   stop_signal: SIGKILL
   deploy: {update_config: {monitor: 300ms}, restart_policy: {condition: any, delay: 200ms}}
 services:
-  db: {<<: *quick, command: 'sh -c "test ! -e /d/damaged && exec sleep 999"', volumes: ["data:/d"]}
+  db:
+    <<: *quick
+    command: sh -c "test ! -e /d/damaged && exec sleep 999"
+    volumes: ["data:/d"]
+    # On a busy machine, a task that exits at once counts as running for a moment.
+    deploy: {update_config: {monitor: 3s}, restart_policy: {condition: any, delay: 200ms}}
   web: {<<: *quick, command: sleep 901}
 volumes: {data: }
 "#;
