@@ -242,7 +242,7 @@ describe("daily tasks", () => {
     const page = await signIn(t);
     await go(page, "#/nodes/node2");
     await button(page, "Drain").click();
-    await see(page, "1 replica would start with empty volumes.");
+    await row(page.getByRole("dialog"), /shop_db.1.*Waits.*shop_data is on node2/).waitFor();
     await review(page, "drain");
     await checkbox(page, "Move the volumes of services first").check();
     await row(page.getByRole("dialog"), /shop_db.1.*Moves with its data.*shop_data/).waitFor();
