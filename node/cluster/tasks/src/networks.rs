@@ -112,6 +112,19 @@ pub async fn wait(overlays: &OverlayNetworks, network: &str) -> Result<OverlayNe
     }
 }
 
+/// Whether a start has failed for want of one of the task's cluster networks. They are applied apart from the tasks, so one can
+/// still leave with the node's previous task after this one has seen it. It then returns.
+pub async fn was_missing(overlays: &OverlayNetworks, task: &Task, error: &str) -> bool {
+    for on in &task.networks {
+        match wait(overlays, on.network.as_str()).await {
+            Ok(network) if error.ends_with(&format!("network {} not found", network.name)) => return true,
+            Err(TaskError::Temporary(_)) => return true,
+            _ => {}
+        }
+    }
+    false
+}
+
 /// Says why a network would not connect the task. `announced` is the key that the other nodes have of this one. Blocks.
 pub fn disconnection(overlays: &OverlayNetworks, task: &Task, announced: Option<&str>) -> Option<String> {
     let is_unknown = || announced.is_some_and(|key| key != overlays.key());

@@ -3,7 +3,7 @@
 use crate::prepare::files;
 use crate::runner::{TaskRunner, fatal};
 use crate::status::{ports, status_of};
-use crate::{end, health, listening, network_owner, node_fault, plugin_tasks, probe, volumes};
+use crate::{end, health, listening, network_owner, networks, node_fault, plugin_tasks, probe, volumes};
 use shoal_api_backend::Class;
 use shoal_node_agent::{SecretsAndConfigs, Started, TaskError};
 use shoal_node_core_host::task::{run_options, shared_network, start};
@@ -41,6 +41,12 @@ pub(crate) async fn start(
         Err(e) if e.class == Class::NotModified => {}
         // It was started before the daemon was, and has ended since: how, the wait for its end tells.
         Err(e) if e.class == Class::Conflict && has_run(runner, task).await => {}
+        Err(e)
+            if e.class == Class::NotFound
+                && networks::was_missing(&runner.overlays, task, &e.message).await =>
+        {
+            return Err(TaskError::Temporary(e.message));
+        }
         Err(e) => {
             let error = match e.class {
                 // It may have run.
