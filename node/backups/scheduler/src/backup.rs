@@ -12,10 +12,10 @@ use shoal_api_types::backup::{
 };
 use shoal_api_types::sizes::binary_size;
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::records::{self, is_same, share_repository};
+use shoal_node_core_backup::records::{is_same, share_repository};
 use shoal_node_core_backup::target::repository;
 use shoal_node_core_backup::wanted::Wanted;
-use shoal_node_core_backup::{approval, history, runs, serials, timing};
+use shoal_node_core_backup::{approval, history, outcomes, runs, serials, timing};
 use shoal_node_core_cluster::keys::Key;
 use shoal_node_core_cluster::moves;
 use shoal_raft_objects::{BackupSource, BackupTarget};
@@ -304,17 +304,17 @@ impl Scheduler {
         let good = GoodBackup {
             time,
             duration_ms: began.elapsed().as_millis() as u64,
-            ..records::reported(source, snapshot, &report)
+            ..outcomes::reported(source, snapshot, &report)
         };
         let dump_failure = report.dump_failure.clone().or_else(|| part.wanted.dump_failure());
         let dump_failure = dump_failure.map(|error| explain_failure(source, error));
         let record = |all: &mut Vec<BackupSource>| {
-            records::succeeded(all, source, &good, &records::identities(&report), now());
+            outcomes::succeeded(all, source, &good, &outcomes::identities(&report), now());
             for stored in all.iter_mut().filter(|stored| is_same(&stored.source, source)) {
                 history::hold_recreated(&mut stored.source, source, &report);
             }
             if let Some(error) = &dump_failure {
-                records::lacked_dump(all, source, error, now());
+                outcomes::lacked_dump(all, source, error, now());
             }
             Ok(())
         };
@@ -378,7 +378,7 @@ impl Scheduler {
         }
         let error = explain_failure(source, error);
         self.update(source, is_same, |stored| {
-            records::attempted(&mut stored.failure, Some(&error), now())
+            outcomes::attempted(&mut stored.failure, Some(&error), now())
         })
         .await?;
         Err(api_error(error))

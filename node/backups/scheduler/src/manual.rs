@@ -8,13 +8,13 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_types::backup::{RunBackups, Source, SourceKind};
 use shoal_node_core_backup::records::is_same;
 use shoal_node_core_backup::wanted::Wanted;
-use shoal_node_core_backup::{approval, listing, records, runs, services};
+use shoal_node_core_backup::{approval, listing, runs, selection, services};
 
 impl Scheduler {
     /// Replaces the name of a container without a source by those of the sources that save its data. A stack's data may be saved
     /// with another stack too.
     async fn resolve_visitors(&self, names: Vec<String>, sources: &[Source]) -> Result<Vec<String>> {
-        let is_known = |name: &String| !records::select(sources, name).is_empty();
+        let is_known = |name: &String| !selection::select(sources, name).is_empty();
         let state = self.state()?.unwrap_or_default();
         let with_foreign = |name: String| {
             let foreign = services::foreign_sources(&state, sources, &name);

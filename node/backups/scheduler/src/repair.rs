@@ -9,7 +9,8 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{FailureKind, Operation, Source, SourceKind};
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::records::{backup_of, share_repository};
+use shoal_node_core_backup::outcomes::backup_of;
+use shoal_node_core_backup::records::share_repository;
 use shoal_node_core_backup::retention;
 use shoal_raft_objects::BackupTarget;
 

@@ -15,7 +15,7 @@ use shoal_api_types::backup::{
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::records::{self, is_same};
 use shoal_node_core_backup::wanted::Wanted;
-use shoal_node_core_backup::{history, retention, runs, serials};
+use shoal_node_core_backup::{continuity, history, outcomes, retention, runs, serials};
 use shoal_node_core_cluster::volumes::records::has_succeeded;
 use shoal_raft_objects::{BackupSource, BackupTarget};
 use shoal_raft_store::State;
@@ -182,16 +182,16 @@ impl Scheduler {
                         .and_modify(|id| id.clone_from(&own.id));
                 }
             }
-            records::is_continued(&saved, &source.subject, &found)
+            continuity::is_continued(&saved, &source.subject, &found)
         };
-        let is_empty = |backup: &GoodBackup| records::needs_no_restore(source, backup, &found);
+        let is_empty = |backup: &GoodBackup| continuity::needs_no_restore(source, backup, &found);
         // The catalog can be older than the last snapshot.
         if (is_continued || saved.last.as_ref().is_some_and(is_empty))
             && let Ok((all, _)) = self.list(target, source).await
         {
             let latest = retention::choose(source, target, &all, "").ok();
-            if is_continued || latest.is_some_and(|latest| is_empty(&records::backup_of(latest))) {
-                let record = |stored: &mut Source| records::restored(stored, &JobReport::default(), latest);
+            if is_continued || latest.is_some_and(|latest| is_empty(&outcomes::backup_of(latest))) {
+                let record = |stored: &mut Source| outcomes::restored(stored, &JobReport::default(), latest);
                 self.update(source, is_same, record).await?;
             }
         }
@@ -206,7 +206,7 @@ impl Scheduler {
         reset: bool,
     ) -> Result<u64, JobError> {
         let of_store = |error: Error| JobError::new(FailureKind::Node, error.message);
-        let (is_unverifiable, mut all) = (!reset && records::is_unverifiable(source), Vec::new());
+        let (is_unverifiable, mut all) = (!reset && continuity::is_unverifiable(source), Vec::new());
         if is_unverifiable || serials::is_check_due(source, self.started, now()) {
             match self.list(target, source).await {
                 // A reset creates a repository that is gone.
@@ -215,7 +215,7 @@ impl Scheduler {
             }
         }
         if is_unverifiable {
-            records::check_history(source, &all)?;
+            continuity::check_history(source, &all)?;
         }
         if let Some(unknown) = serials::unknown(source, &all).filter(|_| !reset) {
             let found = self.identify(source).await;
@@ -314,7 +314,7 @@ impl Scheduler {
             Err(error) => return Err(api_error(error)),
         };
         let remove = |all: &mut Vec<BackupSource>| {
-            records::deleted(all, source, now());
+            outcomes::deleted(all, source, now());
             Ok(())
         };
         self.swarm.change(&remove).await?;

@@ -3,7 +3,7 @@
 use crate::Scheduler;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::backup::Source;
-use shoal_node_core_backup::records;
+use shoal_node_core_backup::{records, selection};
 use shoal_raft_objects::{BackupSource, BackupTarget};
 
 impl Scheduler {
@@ -47,7 +47,7 @@ impl Scheduler {
 pub(crate) fn select(mut all: Vec<Source>, names: &[String]) -> Result<Vec<Source>> {
     let mut selected = Vec::new();
     for name in names {
-        let found = records::select(&all, name);
+        let found = selection::select(&all, name);
         if found.is_empty() {
             return Err(Error::not_found(format!(
                 "{name:.128} is not backed up: see `shoal backup ls`, or label it shoal.backup=TARGET with a target from `shoal backup target ls`"

@@ -12,7 +12,7 @@ use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::target::{
     CLUSTER, check_key, check_policy, credentials, overlaps, parse_url, repository,
 };
-use shoal_node_core_backup::{history, records};
+use shoal_node_core_backup::{continuity, history, records};
 use shoal_raft_objects::{BackupSource, BackupTarget, Time};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -96,7 +96,7 @@ impl Scheduler {
     async fn store_target(&self, target: &BackupTarget, catalog: Vec<Source>) -> Result<()> {
         // The sources come first: without their identities, empty volumes could supersede the backups.
         let import = |all: &mut Vec<BackupSource>| {
-            for mut source in records::recovered_catalog(&catalog) {
+            for mut source in continuity::recovered_catalog(&catalog) {
                 source.target.clone_from(&target.name);
                 if !all.iter().any(|known| records::is_same(&known.source, &source)) {
                     all.push(source.into());

@@ -1,7 +1,8 @@
 //! The repositories of plain containers. A node chooses its containers' names and labels, so these must not lead a restricted
 //! worker to a target's credentials, or any node into another's repository.
 
-use crate::records::{is_same, select};
+use crate::records::is_same;
+use crate::selection::select;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{Source, UNAPPROVED};
 use shoal_raft_objects::BackupSource;

@@ -2,7 +2,7 @@
 //! or was recreated.
 //! [`retention`](crate::retention) obeys them.
 
-use crate::records::was_empty;
+use crate::continuity::was_empty;
 use crate::sets::describe;
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{

@@ -2,7 +2,7 @@
 //!
 //! Each backup gets a number, which is stored before it begins. So neither an interrupted backup nor a wrong clock looks like a revert.
 
-use crate::{records, retention};
+use crate::{outcomes, retention};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{FailureKind, JobError, JobReport, Source, SourceKind, StoredSnapshot};
 use shoal_api_types::transfer::BackupCounts;
@@ -78,7 +78,7 @@ pub fn catch_up(source: &mut Source, all: &[StoredSnapshot]) {
     let Some(latest) = later.iter().max_by_key(|snapshot| snapshot.time) else {
         return;
     };
-    let mut backup = records::backup_of(latest);
+    let mut backup = outcomes::backup_of(latest);
     backup.counts.clone_from(&last.counts);
     for (name, count) in &mut backup.counts {
         let saved = later

@@ -3,7 +3,7 @@ mod plain_containers;
 use crate::scope::Scope;
 use crate::sets::Set;
 use crate::wanted::Wanted;
-use crate::{approval, containers, records, retention, status, target, timing};
+use crate::{approval, containers, outcomes, records, retention, status, target, timing};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::*;
 use shoal_api_types::container::ContainerSummary;
@@ -90,7 +90,7 @@ fn source(last: Option<i64>) -> Source {
     Source {
         active: true,
         since: at(0),
-        last: last.map(|last| records::backup_of(&snapshot(last))),
+        last: last.map(|last| outcomes::backup_of(&snapshot(last))),
         ..wanted("n", &["db shoal.backup=t a"])[0].source()
     }
 }
@@ -162,7 +162,7 @@ fn backups_are_due_soon_then_on_schedule_and_after_failures() {
 
     let mut failing = source(None);
     for delay in [30, 60, 120, 240, 480, 960, 1920].into_iter().chain([HOUR; 80]) {
-        records::attempted(
+        outcomes::attempted(
             &mut failing.failure,
             Some(&JobError::new(FailureKind::Target, "")),
             at(0),
@@ -193,7 +193,7 @@ fn a_new_volume_is_backed_up_soon_and_once() {
     assert_eq!(deploy(&mut all, "db shoal.backup=t a", 100), Some(3 * HOUR));
     assert_eq!(deploy(&mut all, "db shoal.backup=t b", 200), Some(230));
     assert_eq!(deploy(&mut all, "db shoal.backup=t b", 210), Some(230));
-    all[0].source.last = Some(records::backup_of(&snapshot(230)));
+    all[0].source.last = Some(outcomes::backup_of(&snapshot(230)));
     assert_eq!(deploy(&mut all, "db shoal.backup=t b", 300), Some(3 * HOUR));
 }
 
@@ -206,7 +206,7 @@ fn the_state_follows_a_first_backup_at_once_and_others_later() {
             ..Wanted::cluster("t").source()
         };
         let mut all = vec![state.into()];
-        records::succeeded(
+        outcomes::succeeded(
             &mut all,
             &source(last),
             &GoodBackup::default(),

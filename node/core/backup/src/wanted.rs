@@ -1,6 +1,7 @@
 //! One backup that a label or a default target asks for. It is derived again for each job, and never stored.
 
-use crate::records::{contents, was_empty};
+use crate::continuity::was_empty;
+use crate::records::contents;
 use crate::sets::{Owner, Set, below, describe};
 use crate::target::CLUSTER;
 use shoal_api_types::backup::{

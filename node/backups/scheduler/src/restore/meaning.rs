@@ -13,7 +13,7 @@ use shoal_api_types::backup::{
 use shoal_api_types::container::ContainerInspect;
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::sets::Mount;
-use shoal_node_core_backup::{records, restoring, services};
+use shoal_node_core_backup::{restoring, selection, services};
 use shoal_node_core_cluster::data::{self, DataSet};
 use shoal_raft_objects::FeatureLevel;
 use std::time::Duration;
@@ -86,7 +86,7 @@ impl Scheduler {
         let all = self.stored_sources().await?;
         let mut sources = match text {
             "" => select(all.clone(), &[])?,
-            _ => records::select(&all, text).into_iter().cloned().collect(),
+            _ => selection::select(&all, text).into_iter().cloned().collect(),
         };
         if !text.is_empty()
             && sources

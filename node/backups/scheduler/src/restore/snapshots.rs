@@ -10,7 +10,7 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{Origin, STANDBY_VERSION, Source, SourceKind, StoredSnapshot};
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::{records, restoring, retention};
+use shoal_node_core_backup::{records, restoring, retention, selection};
 use shoal_node_core_cluster::data::{self, DataSet};
 
 /// The backups of one run begin at different times at two targets.
@@ -44,7 +44,7 @@ impl Scheduler {
         };
         let waits =
             |source: &Source| source.awaits_restore && !source.subject.is_global() && !is_removed(source);
-        let needed = records::to_restore(
+        let needed = selection::to_restore(
             meant
                 .iter()
                 .filter(|source| !order.is_all() || waits(source))
@@ -272,7 +272,7 @@ impl Scheduler {
                 choices.failed.push((name, Err(Error::not_found(why))));
             }
         }
-        for source in records::one_for_each_data_set(meant.clone()) {
+        for source in selection::one_for_each_data_set(meant.clone()) {
             if !is_single
                 && !source.active
                 && !needed.iter().any(|other| restoring::is_same_data(other, &source))
@@ -341,7 +341,7 @@ impl Scheduler {
     /// Names the backup that `volumes` have under an earlier name, or else returns `why`.
     pub(super) async fn former_backup_or(&self, volumes: &[String], why: String) -> Result<String> {
         let all = self.stored_sources().await?;
-        Ok(records::former_holder(&all, volumes).map_or(why, |old| {
+        Ok(selection::former_holder(&all, volumes).map_or(why, |old| {
             format!(
                 "its data was backed up under another name: run `shoal backup restore {}/{}`",
                 old.target, old.name
@@ -359,7 +359,7 @@ fn warn_of_newer(stored: &[Source], chosen: &[Choice], progress: &Progress) {
             .map(|backup| &backup.source)
     };
     for source in sources() {
-        if let Some(newer) = records::newer_holder(stored, source)
+        if let Some(newer) = selection::newer_holder(stored, source)
             && let Some(last) = &newer.last
             && !sources().any(|other| records::is_same(other, newer))
         {

@@ -13,7 +13,7 @@ use shoal_api_types::backup::{
     RestoreStep, Source, SourceKind, VersionJob,
 };
 use shoal_node_backups_jobs::api_error;
-use shoal_node_core_backup::{history, records, restoring};
+use shoal_node_core_backup::{history, outcomes, records, restoring};
 use shoal_node_core_cluster::data;
 use shoal_node_core_cluster::keys::Key;
 use shoal_node_core_cluster::volumes::restore_hold;
@@ -328,7 +328,7 @@ impl Scheduler {
                 stored
                     .identities
                     .retain(|name, _| !(name.starts_with('/') && fill.names.contains_key(name)));
-                records::restored(
+                outcomes::restored(
                     stored,
                     &report,
                     records::is_same(stored, &source).then_some(latest),

@@ -56,7 +56,7 @@ impl HostStored for BackupSource {
 
     fn restored(self) -> Self {
         Self {
-            source: shoal_node_core_backup::records::recovered(self.source),
+            source: shoal_node_core_backup::continuity::recovered(self.source),
             ..self
         }
     }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{records, retention, target, timing};
+use crate::{continuity, outcomes, retention, target, timing};
 use shoal_api_types::backup::{JobReport, StoredSnapshot};
 
 const DAY: i64 = 24 * 3600;
@@ -47,8 +47,8 @@ impl Series {
                 bytes,
                 ..StoredSnapshot::default()
             };
-            let (mut stored, backup) = (Vec::new(), records::backup_of(&snapshot));
-            records::succeeded(&mut stored, &self.source, &backup, &Labels::new(), snapshot.time);
+            let (mut stored, backup) = (Vec::new(), outcomes::backup_of(&snapshot));
+            outcomes::succeeded(&mut stored, &self.source, &backup, &Labels::new(), snapshot.time);
             self.source = stored.remove(0).source;
             self.all.push(snapshot);
             let keep = self.source.subject.keep.parse().unwrap();
@@ -173,7 +173,7 @@ fn a_catalogs_series_continues_only_on_the_same_data() {
         saved.identities.insert(name.into(), "1".into());
         found.identities.entry(name.into()).or_default().id = id.into();
         assert_eq!(
-            records::is_continued(&saved, &present, &found),
+            continuity::is_continued(&saved, &present, &found),
             expected,
             "{old} {new} {name}"
         );
@@ -237,10 +237,10 @@ fn a_failing_dump_expires_no_dump_and_is_no_loss_of_data() {
             bytes: 10 + dump.unwrap_or(0),
             ..StoredSnapshot::default()
         };
-        let (mut stored, backup) = (Vec::new(), records::reported(source, &snapshot, &report));
-        records::succeeded(&mut stored, source, &backup, &Labels::new(), time);
+        let (mut stored, backup) = (Vec::new(), outcomes::reported(source, &snapshot, &report));
+        outcomes::succeeded(&mut stored, source, &backup, &Labels::new(), time);
         if dump.is_none() {
-            records::lacked_dump(&mut stored, source, &JobError::new(FailureKind::Dump, ""), time);
+            outcomes::lacked_dump(&mut stored, source, &JobError::new(FailureKind::Dump, ""), time);
         }
         series.source = stored.remove(0).source;
         series.all.push(snapshot);

@@ -1,6 +1,7 @@
 //! Which plain containers are backed up, and under which source.
 
 use super::*;
+use crate::{continuity, selection};
 
 #[test]
 fn a_label_covers_the_containers_that_share_volumes() {
@@ -20,7 +21,7 @@ fn a_label_covers_the_containers_that_share_volumes() {
     assert_eq!(only.subject.folders, ["/srv"]);
     assert_eq!(only.subject.skipped.len(), 1);
     for name in ["p-db-1", "t/p-db-1", "bridge", "p", "db"] {
-        assert_eq!(records::select(&[only.source()], name).len(), 1, "{name}");
+        assert_eq!(selection::select(&[only.source()], name).len(), 1, "{name}");
     }
     let odd = wanted(
         "n",
@@ -66,12 +67,13 @@ fn a_source_follows_its_container_but_no_namesake() {
 #[test]
 fn a_new_host_supersedes_no_backup_that_it_cannot_verify() {
     let accepts = |source: &Source, seconds| {
-        !records::is_unverifiable(source) || records::check_history(source, &[snapshot(seconds)]).is_ok()
+        !continuity::is_unverifiable(source)
+            || continuity::check_history(source, &[snapshot(seconds)]).is_ok()
     };
     assert!(!accepts(&source(None), -5), "the catalog lacked it");
     assert!(accepts(&source(None), 5), "its own interrupted attempt");
-    assert!(!accepts(&records::recovered(source(None)), 5));
-    let mut known = records::recovered(source(Some(5)));
+    assert!(!accepts(&continuity::recovered(source(None)), 5));
+    let mut known = continuity::recovered(source(Some(5)));
     assert!(!accepts(&known, 5));
     known.identities.insert("a".into(), "id".into());
     assert!(accepts(&known, 5), "the node compares the identity");
@@ -85,7 +87,7 @@ fn with_files(files: u64, dump: bool) -> Source {
         ..snapshot(5)
     };
     Source {
-        last: Some(records::backup_of(&last)),
+        last: Some(outcomes::backup_of(&last)),
         identities: [("a".into(), "id".into())].into(),
         ..source(None)
     }
@@ -100,7 +102,7 @@ fn only_a_volume_without_saved_files_may_be_replaced() {
     assert!(is_guarded(&files, &with_files(2, false)));
     assert!(is_guarded(&files, &with_files(0, false)), "the count is unknown");
     assert!(is_guarded(&files, &with_files(1, true)), "it is a dump");
-    assert!(is_guarded(&files, &records::recovered(empty.clone())));
+    assert!(is_guarded(&files, &continuity::recovered(empty.clone())));
     let mut dumped = files.clone();
     dumped.subject.adds_dump = true;
     assert!(is_guarded(&dumped, &empty));
@@ -109,7 +111,7 @@ fn only_a_volume_without_saved_files_may_be_replaced() {
 #[test]
 fn a_replaced_empty_volume_needs_no_restore() {
     let is_done = |source: &Source, found: &JobReport| {
-        records::needs_no_restore(source, source.last.as_ref().unwrap(), found)
+        continuity::needs_no_restore(source, source.last.as_ref().unwrap(), found)
     };
     let found = JobReport {
         identities: [("a".into(), Default::default())].into(),
@@ -132,16 +134,16 @@ fn a_restore_follows_renames_and_includes_projects_that_are_down() {
     };
     let names = |all: Vec<Source>| all.into_iter().map(|source| source.name).collect::<Vec<_>>();
     let mut all = vec![of("gone", "b", 0), of("new", "a", 41), of("old", "a", 40)];
-    assert_eq!(names(records::to_restore(all.clone())), ["gone", "new"]);
-    let mut awaited = records::recovered_catalog(&all);
+    assert_eq!(names(selection::to_restore(all.clone())), ["gone", "new"]);
+    let mut awaited = continuity::recovered_catalog(&all);
     awaited.retain(|source| source.awaits_restore);
     assert_eq!(names(awaited), ["new"]);
 
     all[1].active = true;
-    assert_eq!(names(records::to_restore(all.clone())), ["new"]);
+    assert_eq!(names(selection::to_restore(all.clone())), ["new"]);
     all[1].last = None;
-    assert_eq!(records::former_holder(&all, &["a".into()]), Some(&all[2]));
-    assert_eq!(names(records::to_restore(all)), ["old"]);
+    assert_eq!(selection::former_holder(&all, &["a".into()]), Some(&all[2]));
+    assert_eq!(names(selection::to_restore(all)), ["old"]);
 }
 
 #[test]
@@ -153,22 +155,22 @@ fn a_former_name_yields_to_a_newer_dump() {
     };
     let (mut all, volumes) = (vec![of("old", 1), of("new", 2)], ["a".to_owned()]);
     (all[1].subject.dump, all[1].awaits_restore) = (true, true);
-    assert_eq!(records::newer_holder(&all, &all[0]), Some(&all[1]));
-    assert_eq!(records::newer_holder(&all, &all[1]), None);
-    assert_eq!(records::former_holder(&all, &volumes), None);
+    assert_eq!(selection::newer_holder(&all, &all[0]), Some(&all[1]));
+    assert_eq!(selection::newer_holder(&all, &all[1]), None);
+    assert_eq!(selection::former_holder(&all, &volumes), None);
 
     all[1].awaits_restore = false;
-    assert_eq!(records::former_holder(&all, &volumes), Some(&all[1]));
+    assert_eq!(selection::former_holder(&all, &volumes), Some(&all[1]));
     all[1].subject.members = all[0].subject.members.clone();
     assert_eq!(
-        records::newer_holder(&all, &all[0]),
+        selection::newer_holder(&all, &all[0]),
         None,
         "they have ended together"
     );
 
     all[1] = of("new", 0);
     (all[1].subject.dump, all[1].awaits_restore) = (true, true);
-    assert_eq!(records::former_holder(&all, &volumes), Some(&all[0]));
+    assert_eq!(selection::former_holder(&all, &volumes), Some(&all[0]));
 }
 
 /// Each of `nodes` has the container `db`. Those named `v` and `w` are restricted.
@@ -202,7 +204,7 @@ fn a_restricted_worker_inherits_nothing_and_awaits_approval() {
     assert_eq!(discover(&mut all, &["v", "w"]), waiting);
     let known = sources(&all);
     assert_eq!(timing::next(&known[1], at(DAY)), None);
-    assert!(!records::recovered(known[1].clone()).awaits_restore);
+    assert!(!continuity::recovered(known[1].clone()).awaits_restore);
     assert!(approval::approve(&mut all, &approval::waiting(&known, "db"), at(4)).is_err());
     approval::approve(&mut all, &approval::waiting(&known, "db@w"), at(4)).unwrap();
     assert_eq!(
@@ -226,12 +228,12 @@ fn existing_backups_continue_and_leave_a_shared_repository() {
     );
     for (last, restored) in [(None, "db@w"), (source(Some(5)).last, "db@w@own_repo")] {
         all[2].source.last = last;
-        let meant = records::select(&sources(&all), "db@w")
+        let meant = selection::select(&sources(&all), "db@w")
             .into_iter()
             .cloned()
             .collect();
         assert_eq!(
-            Vec::from_iter(records::to_restore(meant).iter().map(|source| &source.name)),
+            Vec::from_iter(selection::to_restore(meant).iter().map(|source| &source.name)),
             [restored]
         );
     }
