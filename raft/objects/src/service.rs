@@ -119,6 +119,11 @@ impl Service {
         self.http.iter().flat_map(|http| http.hosts())
     }
 
+    /// When its schedule starts the next run. That of a stopped job still advances, but starts none.
+    pub fn next_run(&self) -> Option<Time> {
+        self.schedule.as_ref()?.next.filter(|_| !self.stopped)
+    }
+
     /// The networks that it names or has an address on; some twice.
     pub fn networks(&self) -> impl Iterator<Item = NetworkId> + '_ {
         let named = self.spec.task_template.networks.iter();

@@ -38,7 +38,7 @@ pub(super) fn add(out: &mut Scrape, state: &State, services: &[(&Service, &Label
     out.gauges(
         "shoal_job_next_run_timestamp_seconds",
         "Unix time of a job's next scheduled run",
-        series(|job| Some(job.schedule.as_ref()?.next?.0 as f64 / 1e9)),
+        series(|job| Some(job.next_run()?.0 as f64 / 1e9)),
     );
     out.gauges(
         "shoal_job_last_skipped_timestamp_seconds",

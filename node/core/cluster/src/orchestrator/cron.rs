@@ -54,7 +54,7 @@ pub(crate) fn status(job: &Service) -> Option<ScheduleStatus> {
     job.schedule.as_ref().map(|cursor| ScheduleStatus {
         expression: cursor.expression.clone(),
         timezone: cursor.timezone.clone(),
-        next_run: cursor.next.filter(|_| !job.stopped).map(runs::timestamp),
+        next_run: job.next_run().map(runs::timestamp),
         last_skipped: cursor.last_skipped.map(runs::timestamp),
         skip_reason: cursor.skip_reason.clone(),
     })
