@@ -248,6 +248,7 @@ async fn serve_with(
     serving.spawn(users.serve(users_address, api.clone(), listen::serving_until(&shutdown)));
     tracing::info!(id = engine.id(), "API listening on {:?}", sockets.list);
 
+    tokio::spawn(crate::memory::keep_trimming());
     tokio::spawn(swarm.clone().keep_resuming());
     let restores = backups.clone().keep_restoring();
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(restores));

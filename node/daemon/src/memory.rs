@@ -1,8 +1,10 @@
 //! Settings of glibc's allocator.
 
 use std::num::NonZero;
+use std::time::Duration;
 
 const LARGE_BYTES: libc::c_int = 2 << 20;
+const TRIM_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Call it before any thread starts.
 pub fn configure_allocator() {
@@ -17,6 +19,16 @@ pub fn configure_allocator() {
         libc::M_ARENA_MAX,
         (workers + 1).try_into().unwrap_or(libc::c_int::MAX),
     );
+}
+
+/// Returns free pages to the kernel. The allocator itself returns only those at the end of an arena, so the gaps that deploys leave
+/// between long-lived objects would add up.
+pub async fn keep_trimming() {
+    loop {
+        tokio::time::sleep(TRIM_INTERVAL).await;
+        // SAFETY: takes a number.
+        let _ = tokio::task::spawn_blocking(|| unsafe { libc::malloc_trim(0) }).await;
+    }
 }
 
 fn set(parameter: libc::c_int, value: libc::c_int) {
