@@ -10,6 +10,7 @@ mod draft;
 mod process;
 mod program;
 mod repair;
+mod scratch;
 mod session;
 mod snapshot;
 mod watchdog;
@@ -17,6 +18,7 @@ mod watchdog;
 pub use backup::Description;
 pub use draft::DraftFile;
 pub use program::Restic;
+pub use scratch::Scratch;
 pub use session::Session;
 
 pub type Result<T> = std::result::Result<T, shoal_api_types::backup::JobError>;

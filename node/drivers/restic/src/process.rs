@@ -1,8 +1,8 @@
 //! One run of restic, supervised by a thread of its own: the parent-death signal is tied to the thread that spawns.
 
-use crate::Result;
 use crate::diagnosis::{Diagnosis, NO_REPOSITORY};
 use crate::watchdog::Watchdog;
+use crate::{Result, Scratch};
 use bytes::{Bytes, BytesMut};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{self, Pid, PidfdFlags, Signal};
@@ -15,7 +15,6 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::sync::oneshot;
@@ -53,7 +52,7 @@ impl Process {
     /// `scratch` is kept until the process has ended.
     pub async fn start(
         mut command: Command,
-        scratch: Option<Arc<TempDir>>,
+        scratch: Option<Arc<Scratch>>,
         stall_timeout: Duration,
     ) -> Result<Self> {
         let (stdout, stdout_end) = io::pipe().map_err(local("create a pipe"))?;

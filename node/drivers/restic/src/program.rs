@@ -1,17 +1,13 @@
 //! The program on this host, and the environment that all its runs share.
 
 use crate::Result;
-use crate::process::{Process, local};
+use crate::process::Process;
+use crate::scratch::Scratch;
 use shoal_api_types::backup::restic::{bundled_with, check_version};
 use shoal_api_types::backup::{FailureKind, JobError};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::time::Duration;
-use tempfile::TempDir;
-
-/// With less free space, restic runs without a cache.
-const CACHE_BYTES_MIN: u64 = 32 << 20;
 
 #[derive(Clone)]
 pub struct Restic {
@@ -50,26 +46,9 @@ impl Restic {
             .map_err(|why| JobError::new(FailureKind::Restic, why))
     }
 
-    /// A private directory, which is deleted when dropped.
-    pub fn scratch(&self) -> Result<Arc<TempDir>> {
-        let created = std::path::absolute(&self.tmp).and_then(|tmp| TempDir::with_prefix_in("restic-", tmp));
-        created
-            .map(Arc::new)
-            .map_err(local("create a temporary directory"))
-    }
-
-    /// As [`Self::scratch`], and whether it has room for a cache. A restore must also work on a full disk.
-    pub(crate) fn scratch_or_spare(&self) -> Result<(Arc<TempDir>, bool)> {
-        let is_short = rustix::fs::statvfs(&self.tmp)
-            .is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < CACHE_BYTES_MIN);
-        let usual = self.scratch();
-        let spare = self.spare_tmp.as_ref().filter(|_| is_short || usual.is_err());
-        match spare
-            .and_then(|spare| TempDir::with_prefix_in("restic-", std::path::absolute(spare).ok()?).ok())
-        {
-            Some(spare) => Ok((Arc::new(spare), false)),
-            None => Ok((usual?, true)),
-        }
+    /// A private directory on the usual disk.
+    pub async fn scratch(&self) -> Result<Scratch> {
+        Scratch::create(self.tmp.clone(), None).await
     }
 
     pub(crate) fn command(&self) -> Command {

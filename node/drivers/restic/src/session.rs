@@ -2,7 +2,7 @@
 
 use crate::diagnosis::{LOCKED, NO_REPOSITORY, UNDELETED};
 use crate::process::{Exit, Process, local};
-use crate::{Restic, Result, snapshot};
+use crate::{Restic, Result, Scratch, snapshot};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use shoal_api_types::Timestamp;
@@ -13,7 +13,6 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
-use tempfile::TempDir;
 
 const CA_FILE: &str = "ca.pem";
 /// Keeps a command line within the kernel's limit.
@@ -29,8 +28,7 @@ pub struct Session {
     restic: Restic,
     version: String,
     repository: Repository,
-    pub(crate) scratch: Arc<TempDir>,
-    has_cache: bool,
+    pub(crate) scratch: Arc<Scratch>,
 }
 
 impl Session {
@@ -45,7 +43,8 @@ impl Session {
             return Err(JobError::new(FailureKind::Config, message));
         }
         let version = restic.version().await?;
-        let (scratch, has_cache) = restic.scratch_or_spare()?;
+        // A restore must also work on a full disk.
+        let scratch = Arc::new(Scratch::create(restic.tmp.clone(), restic.spare_tmp.clone()).await?);
         let written = tokio::fs::write(scratch.path().join(CA_FILE), &credentials.ca_certificate).await;
         written.map_err(local("write the CA certificate"))?;
         Ok(Self {
@@ -53,7 +52,6 @@ impl Session {
             version,
             repository: repository.clone(),
             scratch,
-            has_cache,
         })
     }
 
@@ -241,7 +239,7 @@ impl Session {
     fn command(&self, args: &[&str]) -> Command {
         let (credentials, scratch) = (&self.repository.credentials, self.scratch.path());
         let mut command = self.restic.command();
-        command.args((!self.has_cache).then_some("--no-cache"));
+        command.args((!self.scratch.has_room_for_cache).then_some("--no-cache"));
         command.arg("--quiet").args(args).envs([
             ("RESTIC_REPOSITORY", &self.url()),
             ("RESTIC_PASSWORD", &self.repository.password.0),

@@ -43,7 +43,7 @@ impl Jobs {
         let session = self.session(repository).await?;
         session.prepare().await?;
         let mut stored = session.snapshots().await?;
-        let scratch = self.restic.scratch()?;
+        let scratch = self.restic.scratch().await?;
         let mut images = self.container_images(&session, &stored, &sources).await;
         let has_swarm = !self.swarm.is_single_host();
         let (mut skipped, mut added_bytes) = (Vec::new(), 0);

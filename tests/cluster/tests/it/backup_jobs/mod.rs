@@ -1,5 +1,6 @@
 //! A node's backup jobs with the real restic, without the scheduler. The ignored tests are the part `recovery` of `tests/long`.
 
+mod busy_disk;
 mod faults;
 
 use serde_json::{Value, json};

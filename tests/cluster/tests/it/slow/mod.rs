@@ -8,24 +8,28 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Restarts each daemon with the library that [`delay_syncs`] controls.
-pub fn with_slow_disks(mut c: Cluster) -> Cluster {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/slow/delay_sync.c");
-    let library = c.hosts[0].dir().join("delay_sync.so");
+/// Compiles a library for the host's next daemon. `source` is relative to the tests' directory.
+pub fn preload(host: &mut Host, source: &str) {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/it")
+        .join(source);
+    let library = host.dir().join("preloaded.so");
     run_ok(
         Command::new("cc")
             .args(words("-shared -fPIC -o"))
             .arg(&library)
             .arg(source),
     );
+    host.vars
+        .push(("LD_PRELOAD".into(), library.display().to_string()));
+}
+
+/// Restarts each daemon with the library that [`delay_syncs`] controls.
+pub fn with_slow_disks(mut c: Cluster) -> Cluster {
     for host in &mut c.hosts {
-        let vars = [
-            ("LD_PRELOAD", library.clone()),
-            ("SYNC_DELAY_FILE", host.dir().join("delay")),
-        ];
-        host.vars = vars
-            .map(|(name, path)| (name.into(), path.display().to_string()))
-            .into();
+        preload(host, "slow/delay_sync.c");
+        let delay = host.dir().join("delay").display().to_string();
+        host.vars.push(("SYNC_DELAY_FILE".into(), delay));
         host.stop();
         host.start();
     }
