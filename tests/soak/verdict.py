@@ -6,7 +6,6 @@ from statistics import median
 
 MIB = 1024
 BUILD_CACHE = (shutil.disk_usage(tempfile.gettempdir()).total // 1024 // 5, "the build cache has at most 20% of the disk")
-STEPS = (4096 + 100, "4,096 steps, and those of the present images")
 # A node that builds needs this for each cached step, until those reach their limit. See docs/reference/limits.md.
 STEP_MEMORY_KIB = 15
 # These figures may grow for longer than a run.
@@ -16,16 +15,14 @@ LIMITS = {
     "data/builder, KiB": BUILD_CACHE,
     "data/images, KiB": BUILD_CACHE,
     "data/layers, KiB": BUILD_CACHE,
-    "build steps": STEPS,
-    "memory of build steps, KiB": (STEPS[0] * STEP_MEMORY_KIB, STEPS[1]),
+    "build steps": (4096 + 100, "4,096 steps, and those of the present images"),
     "expired project files": (3 * (5 + 5), "those of each stack's 5 good revisions and last 5 tasks"),
 }
 
 
 def without_steps(figures: dict[str, float]) -> dict[str, float]:
-    """The memory of build steps grows for longer than a run, so it is judged apart from the rest."""
-    steps = figures["build steps"] * STEP_MEMORY_KIB
-    return figures | {"daemon memory, KiB": figures["daemon memory, KiB"] - steps, "memory of build steps, KiB": steps}
+    """Subtracts an estimate of the build steps' memory, which grows for longer than a run. LIMITS bounds their number."""
+    return figures | {"daemon memory, KiB": figures["daemon memory, KiB"] - figures["build steps"] * STEP_MEMORY_KIB}
 
 
 def quarters(values: list[float]) -> list[list[float]]:
@@ -42,6 +39,7 @@ def report(samples: list[dict[str, dict[str, float]]]) -> list[str]:
     """Prints each figure's median in each quarter of the run, and returns the faults."""
     faults = []
     samples = [{node: without_steps(figures) for node, figures in sample.items()} for sample in samples]
+    print(f"The daemon's memory is shown less {STEP_MEMORY_KIB} KiB for each build step.")
     print(f"{'':33}" + "".join(f"{heading:>9}" for heading in ("first", "second", "third", "last", "peak")))
     for name in dict.fromkeys(name for figures in samples[-1].values() for name in figures):
         nodes = {node: [sample[node].get(name, 0) for sample in samples] for node in samples[-1]}
