@@ -73,7 +73,7 @@ pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
 pub use users::{User, Users};
 pub use volume::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};
 pub use volume_record::{
-    CopyState, DataMember, FolderQuery, FoundFolder, FoundVolume, Volume, VolumeQuery, VolumeUser,
-    generated_prefix,
+    CopyState, DataLayout, DataMember, FolderQuery, FoundFolder, FoundVolume, Volume, VolumeQuery,
+    VolumeUser, generated_prefix,
 };
 pub use webhook::{Delivery, Webhook};

@@ -56,6 +56,21 @@ pub struct DataMember {
     /// The member that is the same service under another name, and has the newer policy.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub successor: String,
+    /// Only for a writer. Earlier builds record none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub layout: Option<DataLayout>,
+}
+
+/// Where a service sees the files of one copy. The guard compares a new spec with this once the service is removed.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DataLayout {
+    /// By path in the container: the subpath of each writable mount of the copy.
+    pub subpaths: BTreeMap<String, String>,
+    /// The paths of the other mounts that may hide a part of it.
+    pub covered: BTreeSet<String>,
+    /// The variables and flags that name a database's directory, with their values.
+    pub settings: BTreeMap<String, String>,
 }
 
 /// A replica, by name: it is the same after its service was removed and created again.

@@ -162,10 +162,11 @@ fn outdates(changed: &DataMember, removed: &DataMember) -> bool {
 
 /// `None` if `spec` does not give the copy to these replicas.
 fn member(state: &State, copy: &Volume, spec: &ServiceSpec, slots: BTreeSet<u64>) -> Option<DataMember> {
-    let (name, path) = slots.iter().find_map(|slot| {
+    let (slot, (name, path)) = slots.iter().find_map(|slot| {
         let all = volumes::targets(state, spec, *slot).into_iter();
         all.filter(|(name, _)| name.at(state, &copy.node) == copy.name)
             .max_by_key(|(name, _)| name.writes)
+            .map(|found| (*slot, found))
     })?;
     let mut policy = protection::policy(&spec.labels);
     policy.extend(
@@ -182,6 +183,7 @@ fn member(state: &State, copy: &Volume, spec: &ServiceSpec, slots: BTreeSet<u64>
         program: repository(image_of(&spec.task_template)),
         policy,
         successor: String::new(),
+        layout: name.writes.then(|| volumes::layout(state, copy, spec, slot)),
     })
 }
 

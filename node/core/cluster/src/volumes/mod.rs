@@ -27,7 +27,7 @@ mod writers;
 
 pub(crate) use copies::is_external;
 pub use guard::{DERIVED_SHARING, Guard, Sharing, successors, undeclared_sharing};
-pub(crate) use guard::{is_copy, rollback_obstacle};
+pub(crate) use guard::{is_copy, layout, rollback_obstacle};
 pub use names::is_local;
 pub(crate) use names::{VolumeName, sources};
 pub use pins::{has_loopback_port, port_pin, release_port_pins};

@@ -87,6 +87,20 @@ fn files_inside_a_kept_volume_are_guarded() {
     );
     p.in_db("cd /var/lib/postgresql/data; mkdir sub; mv PG_VERSION sub");
     p.expect(DEPLOY, 0, &[]);
+
+    p.expect("rm inner", 0, &[]);
+    p.edit("compose.yaml", "data/sub", "data/other");
+    p.edit(
+        "compose.yaml",
+        "one:/html/new/cache",
+        "one:/html/new/cache', 'two:/html/up",
+    );
+    let refusals = ["PGDATA would no longer point to", "/up:/html/up,"];
+    p.expect(DEPLOY, 1, &refusals);
+    p.edit("compose.yaml", ", 'two:/html/up'", "");
+    p.edit("compose.yaml", "data/other", "data/sub");
+    p.expect(DEPLOY, 0, &[]);
+    assert_eq!(p.in_db("cat /html/up/photo $PGDATA/PG_VERSION"), "1\n17");
 }
 
 fn staging_stays_off_production(host: &Host) {

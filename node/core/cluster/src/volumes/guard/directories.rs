@@ -2,6 +2,7 @@
 
 use shoal_node_core_host::data::{absolute, repository};
 use shoal_raft_objects::{TaskSpec, image_of};
+use std::collections::BTreeMap;
 
 pub(super) struct Setting {
     /// A variable, or a flag.
@@ -75,21 +76,37 @@ impl Setting {
     }
 
     /// The directories that the database may be in. None if only the container can resolve the value.
-    fn directories(&self, spec: &TaskSpec) -> Option<Vec<String>> {
-        match self.value(spec) {
+    fn directories(&self, value: Option<&str>) -> Option<Vec<String>> {
+        match value {
             Some(path) => (path.starts_with('/') && !path.contains('$')).then(|| vec![absolute(path)]),
             None => Some(self.defaults.iter().copied().map(String::from).collect()),
         }
     }
 }
 
+/// The settings that `spec` has, with their values.
+pub(super) fn settings(spec: &TaskSpec) -> BTreeMap<String, String> {
+    let all = SETTINGS.iter();
+    all.filter_map(|setting| Some((setting.name.into(), setting.value(spec)?.into())))
+        .collect()
+}
+
 /// The directories that `old` may have a database in, and that `new` points away from.
 pub(super) fn left(old: &TaskSpec, new: &TaskSpec) -> Vec<(&'static Setting, String)> {
+    left_by(&repository(image_of(old)), &settings(old), new)
+}
+
+/// Like [`left`], from the old image's repository and the old [`settings`].
+pub(super) fn left_by(
+    program: &str,
+    old: &BTreeMap<String, String>,
+    new: &TaskSpec,
+) -> Vec<(&'static Setting, String)> {
     let mut all = Vec::new();
-    for setting in SETTINGS.iter().filter(|it| it.value(old) != it.value(new)) {
-        let program = repository(image_of(old));
+    for setting in &SETTINGS {
+        let values = [old.get(setting.name).map(String::as_str), setting.value(new)];
         let applies = setting.images.is_empty() || setting.images.iter().any(|name| program.contains(*name));
-        if applies && let (Some(mut was), Some(now)) = (setting.directories(old), setting.directories(new)) {
+        if applies && let [Some(mut was), Some(now)] = values.map(|value| setting.directories(value)) {
             was.retain(|path| !now.contains(path));
             all.extend(was.into_iter().map(|path| (setting, path)));
         }

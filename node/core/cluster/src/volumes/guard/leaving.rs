@@ -1,8 +1,9 @@
 //! The data that a service has and that a new spec would not give it: by other mounts, another directory or another node.
 
+use super::directories::{self, Setting};
 use super::generated::{self, gets_generated, mount_for};
 use super::mounts::{self, Placed, covering, driver_option, has_mount, has_started, locate, stack};
-use super::{Evidence, Risk, directories, node_name};
+use super::{Evidence, Risk, node_name, removed};
 use crate::constraint;
 use crate::task::{is_wanted, occupies};
 use crate::volumes::{Affinity, Binding, Replica, VolumeName, is_ruled_out, prototypes, records};
@@ -10,7 +11,7 @@ use shoal_api_types::labels::{ServiceOptions, is_disposable};
 use shoal_api_types::swarm::ModeKind;
 use shoal_node_core_host::data::{Location, absolute, is_guarded, repository, unless_confirmed};
 use shoal_node_core_host::task::volumes::generated_for;
-use shoal_raft_objects::{CopyState, NodeId, Service, ServiceSpec, TaskState, image_of};
+use shoal_raft_objects::{CopyState, DataMember, NodeId, Service, ServiceSpec, TaskState, Volume, image_of};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -214,13 +215,7 @@ impl Change<'_> {
             .collect::<BTreeSet<_>>()
         {
             for (placed, was) in generated::data_at(state, &old.spec, &path) {
-                let ((volume, subpath), now) = (was.split(), placed.data_at(state, new, &path));
-                // `compare_generated` judges the volume as a whole.
-                let is_kept = gets_generated(new, volume, placed.slot)
-                    || new.task_template.mounts().any(|mount| mount.source == volume);
-                if is_kept && !subpath.is_empty() && now.as_ref() != Some(&was) {
-                    self.add_replaced(was, now, &placed.node, &path);
-                }
+                self.compare_inside_generated(was, &placed, &path);
             }
             let Some((mount, _)) = covering(had, &path).filter(|(mount, _)| !mount.read_only) else {
                 continue;
@@ -241,26 +236,41 @@ impl Change<'_> {
         }
     }
 
+    /// `was` is what an anonymous volume had at `path`. `compare_generated` judges the volume as a whole.
+    fn compare_inside_generated(&mut self, was: Location, placed: &Placed, path: &str) {
+        let ((volume, subpath), now) = (was.split(), placed.data_at(self.state, self.new, path));
+        let mut mounts = self.new.task_template.mounts();
+        let is_kept =
+            gets_generated(self.new, volume, placed.slot) || mounts.any(|mount| mount.source == volume);
+        if is_kept && !subpath.is_empty() && now.as_ref() != Some(&was) {
+            self.add_replaced(was, now, &placed.node, path);
+        }
+    }
+
     fn compare_directories(&mut self, old: &Service) {
+        for (setting, path) in directories::left(&old.spec.task_template, &self.new.task_template) {
+            for (placed, was) in written_at(self.state, old, &path) {
+                self.add_directory(setting, &was, &placed, &path);
+            }
+        }
+    }
+
+    /// `setting` no longer points to `path`, where the replica had `was`.
+    fn add_directory(&mut self, setting: &Setting, was: &Location, placed: &Placed, path: &str) {
         let (state, new) = (self.state, self.new);
-        for (setting, path) in directories::left(&old.spec.task_template, &new.task_template) {
-            let anonymous = generated::data_at(state, new, &path);
-            for (placed, was) in written_at(state, old, &path) {
-                // A change of the mount has its own confirmation.
-                if anonymous.get(&placed) != Some(&was)
-                    && placed.data_at(state, new, &path).as_ref() != Some(&was)
-                {
-                    continue;
-                }
-                let effect = format!("{} would no longer point to {path}", setting.name);
-                for marker in setting.markers {
-                    let (known, subject) = (self.risks.len(), format!("{}:{path}", was.as_str()));
-                    self.add(was.clone(), &placed.node, Evidence::Files, subject, &effect);
-                    // The refusal names the directory, but the node looks for the marker.
-                    if let Some(risk) = self.risks.get_mut(known) {
-                        risk.data = was.join(marker);
-                    }
-                }
+        // A change of the mount has its own confirmation.
+        if placed.data_at(state, new, path).as_ref() != Some(was)
+            && generated::data_at(state, new, path).get(placed) != Some(was)
+        {
+            return;
+        }
+        let effect = format!("{} would no longer point to {path}", setting.name);
+        for marker in setting.markers {
+            let (known, subject) = (self.risks.len(), format!("{}:{path}", was.as_str()));
+            self.add(was.clone(), &placed.node, Evidence::Files, subject, &effect);
+            // The refusal names the directory, but the node looks for the marker.
+            if let Some(risk) = self.risks.get_mut(known) {
+                risk.data = was.join(marker);
             }
         }
     }
@@ -268,39 +278,56 @@ impl Change<'_> {
     /// After `stack rm` only the records tell what the service had.
     fn compare_with_removed(&mut self, service: &str) {
         let (state, new) = (self.state, self.new);
-        for copy in state
-            .volumes()
-            .iter()
-            .filter(|copy| copy.state == CopyState::Current)
-        {
-            let own = copy.members.iter().filter(|member| {
-                member.service == service
-                    && Some(&member.stack) == stack(new)
-                    && member.writes
-                    && !member.path.is_empty()
-            });
-            for member in own {
-                let placed = Placed {
-                    slot: member.slots.first().copied().unwrap_or(1),
-                    node: copy.node.clone(),
-                };
-                let path = absolute(&member.path);
-                let now = placed.data_at(state, new, &path);
-                // Services commonly share an image, so a rename is assumed only if other data takes the place of unused data.
-                let is_used = || {
-                    copy.members
-                        .iter()
-                        .any(|other| state.service_named(&other.service).is_some())
-                };
-                if service != new.name && (now.is_none() || is_used() || generated_for(&copy.name).is_some())
-                {
-                    continue;
+        for copy in crate::data::current(state) {
+            let mut members = copy.members.iter();
+            let own = members.find(|it| it.service == service && Some(&it.stack) == stack(new) && it.writes);
+            // Services commonly share an image, so a rename is assumed only for unused data.
+            let is_used = |other: &DataMember| state.service_named(&other.service).is_some();
+            if let Some(member) = own
+                && (service == new.name || !copy.members.iter().any(is_used))
+            {
+                self.compare_with_member(copy, member);
+            }
+        }
+    }
+
+    fn compare_with_member(&mut self, copy: &Volume, member: &DataMember) {
+        let (state, new) = (self.state, self.new);
+        let placed = Placed {
+            slot: member.slots.first().copied().unwrap_or(1),
+            node: copy.node.clone(),
+        };
+        let had = |path: &str| removed::data_at(copy, member, placed.slot, path);
+        let mut changed = BTreeMap::new();
+        if let Some(layout) = &member.layout {
+            for (setting, path) in directories::left_by(&member.program, &layout.settings, &new.task_template)
+            {
+                if let Some(was) = had(&path) {
+                    self.add_directory(setting, &was, &placed, &path);
                 }
-                // A record has no subpath.
-                let is_kept = |was: &Location| now.as_ref().is_some_and(|now| now.split().0 == was.split().0);
-                if let Some(was) = Location::of(&copy.name).filter(|was| !is_kept(was)) {
-                    self.add_replaced(was, now, &copy.node, &path);
-                }
+            }
+            let writable = new.task_template.mounts().filter(|mount| !mount.read_only);
+            let paths = writable.map(|mount| absolute(&mount.target));
+            for path in paths.chain(layout.subpaths.keys().cloned()) {
+                let was = had(&path).filter(|was| placed.data_at(state, new, &path).as_ref() != Some(was));
+                changed.extend(was.map(|was| (path, was)));
+            }
+        } else if !member.path.is_empty() {
+            // Such a record has no subpath.
+            let path = absolute(&member.path);
+            let now = placed.data_at(state, new, &path);
+            let is_kept = |was: &Location| now.as_ref().is_some_and(|now| now.split().0 == was.split().0);
+            let was = Location::of(&copy.name).filter(|was| !is_kept(was));
+            changed.extend(was.map(|was| (path, was)));
+        }
+        for (path, was) in changed {
+            let now = placed.data_at(state, new, &path);
+            // A rename is assumed only if other data takes the place of this.
+            let is_replaced = now.is_some() && generated_for(&copy.name).is_none();
+            if member.path.is_empty() {
+                self.compare_inside_generated(was, &placed, &path);
+            } else if member.service == new.name || is_replaced {
+                self.add_replaced(was, now, &copy.node, &path);
             }
         }
     }

@@ -8,11 +8,13 @@ mod generated;
 mod images;
 mod leaving;
 mod mounts;
+mod removed;
 mod replicas;
 mod servers;
 
 pub use images::successors;
 pub(crate) use leaving::rollback_obstacle;
+pub(crate) use removed::layout;
 pub use replicas::DERIVED_SHARING;
 pub(crate) use servers::is_copy;
 pub use servers::{Sharing, undeclared_sharing};

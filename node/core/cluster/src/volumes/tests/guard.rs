@@ -266,6 +266,39 @@ fn a_new_mount_does_not_hide_files_of_an_anonymous_volume() {
     }
 }
 
+#[test]
+fn subpaths_and_inner_mounts_are_compared_with_a_removed_service() {
+    let anonymous = generated_name("s_db", 1, "/d");
+    let in_anonymous = format!("{anonymous}/in/x");
+    // The old and the new mounts, the only file, and whether the change is refused.
+    for (old, new, file, is_refused) in [
+        ("a:/d", "a:/d b:/d/in", "a/in/x", true),
+        ("a:/d", "a:/d b:/d/in", "a/x", false),
+        ("a:/d", "a:/d b:/d/in:ro", "a/in/x", false),
+        ("a:/d b:/d/in", "a:/d b:/d/in", "a/in/x", false),
+        ("a:/d b:/d/in:ro", "a:/d b:/d/in", "a/in/x", false),
+        ("/srv/db:/d", "/srv/db:/d b:/d/in", "/srv/db/in/x", true),
+        ("", "b:/d/in", in_anonymous.as_str(), true),
+        (":/d", ":/d b:/d/in", in_anonymous.as_str(), true),
+        ("b:/d/in", "b:/d/in", in_anonymous.as_str(), false),
+        ("a:/d", "a/sub:/d", "a/x", true),
+        ("a/one:/d", "a/two:/d", "a/one/x", true),
+        ("a/one:/d a/two:/e", "a/two:/e", "a/one/x", true),
+        ("a/one:/d a/two:/e", "a/one:/d a/two:/e", "a/one/x", false),
+    ] {
+        let mut world = World::new();
+        if file == in_anonymous {
+            world.find(&anonymous, &["n1"]);
+        }
+        let db = |mounts| compose(service("s_db", STRICT, mounts));
+        world.deploy(db(old));
+        let refusals = refusals_with(&world, db(new), file);
+        assert_eq!(refusals.len(), usize::from(is_refused), "{old} to {new}");
+        world.remove("s_db");
+        assert_eq!(refusals_with(&world, db(new), file), refusals, "{old} to {new}");
+    }
+}
+
 /// `setting` is a variable, or arguments.
 fn database(labels: &str, mounts: &str, setting: &str) -> ServiceSpec {
     let mut spec = compose(service("s_db", labels, mounts));
@@ -324,6 +357,10 @@ fn a_database_is_not_pointed_away_from_its_files() {
             usize::from(is_refused),
             "{mounts} {old} {new}: {refusals:?}"
         );
+        world.remove("s_db");
+        let after_removal = |setting| refusals_with(&world, database(STRICT, mounts, setting), file);
+        assert_eq!(after_removal(new), refusals, "{mounts} {old} {new}");
+        assert_eq!(after_removal(old), [""; 0]);
     }
 
     let (mut world, confirmed) = (running(database(STRICT, &named, "")), format!("leave={named}"));
@@ -337,6 +374,14 @@ fn a_database_is_not_pointed_away_from_its_files() {
     // The upgrade to PostgreSQL 18 needs one confirmation, also if it drops the variable.
     let upgraded = database(&confirmed, "b:/var/lib/postgresql", "");
     assert_eq!(refusals_with(&world, upgraded, "a/sub/PG_VERSION"), [""; 0]);
+
+    world.remove("s_db");
+    let renamed = |setting| ServiceSpec {
+        name: "s_postgres".into(),
+        ..database(STRICT, &named, setting)
+    };
+    world.expect_refusal(renamed(""), "PGDATA would no longer point to");
+    world.expect_refusal(renamed(sub), "");
 }
 
 #[test]
