@@ -1,4 +1,4 @@
-//! One attempt to resolve the image of a service: the nodes first, then the registry if it is needed.
+//! One attempt to resolve the image of a service: the nodes first, then the registry if it is needed. Also the search for an id.
 
 use super::Resolver;
 use super::queries::{Reports, query, query_earlier_build, request};
@@ -8,7 +8,8 @@ use futures_util::stream::FuturesUnordered;
 use shoal_api_wire::dispatcher::ImageQueryKind;
 use shoal_api_wire::membership::QueryImageRequest;
 use shoal_node_core_cluster::images::{Resolution, nodes_to_query, registry_clients};
-use shoal_raft_objects::{FeatureLevel, NodeId, Service, ServiceImage, TaskSpec, image_of};
+use shoal_raft_objects::{FeatureLevel, NodeId, NodeState, Service, ServiceImage, TaskSpec, image_of};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -18,6 +19,9 @@ const OTHER_CLIENTS_MAX: usize = 3;
 /// They begin after this time if this node's query has not failed before.
 const OTHER_CLIENTS_AFTER: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const SEARCH_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Long enough for the nodes to open their sessions again after a manager's loss.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Timeouts {
     /// For one query to the nodes.
@@ -84,6 +88,45 @@ async fn query_nodes(resolver: &Resolver, name: &str, timeouts: &Timeouts) -> Op
         }
         sleep(RETRY_PAUSE).await;
     }
+}
+
+/// Succeeds if a node has one of the images `ids`, or is too old to tell. Fails with the nodes that are down or did not respond.
+pub(crate) async fn search(resolver: &Resolver, ids: &[String]) -> Result<(), BTreeSet<NodeId>> {
+    let (state, deadline) = (resolver.ledger.state(), Instant::now() + SEARCH_TIMEOUT);
+    let up = Vec::from_iter(
+        state
+            .nodes()
+            .iter()
+            .filter(|node| node.status.state != NodeState::Down),
+    );
+    if up
+        .iter()
+        .any(|node| node.description.feature_level() < FeatureLevel::V2)
+    {
+        return Ok(());
+    }
+    let mut silent = BTreeSet::new();
+    for id in ids {
+        let mut unknown = BTreeSet::from_iter(state.nodes().iter().map(|node| node.id.clone()));
+        // The others matter only for their own tasks, and may be many.
+        let mut nodes = nodes_to_query(&state, id);
+        loop {
+            let asked = nodes.iter().map(|node| node.id.to_string()).collect();
+            let request = request(ImageQueryKind::Local, id, asked, SEARCH_QUERY_TIMEOUT);
+            let reports = query(resolver, &request).await;
+            if reports.values().any(|report| !report.images.is_empty()) {
+                return Ok(());
+            }
+            unknown.retain(|node| !reports.contains_key(node));
+            nodes = Vec::from_iter(up.iter().copied().filter(|node| unknown.contains(&node.id)));
+            if nodes.is_empty() || Instant::now() >= deadline {
+                break;
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        silent.extend(unknown);
+    }
+    Err(silent)
 }
 
 /// The registry's current digest, or the first error.

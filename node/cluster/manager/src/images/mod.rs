@@ -6,7 +6,7 @@
 mod adopt;
 pub(crate) mod background;
 pub(crate) mod deploy;
-mod lookup;
+pub(crate) mod lookup;
 pub(crate) mod needed;
 pub(crate) mod project_files;
 pub(crate) mod queries;

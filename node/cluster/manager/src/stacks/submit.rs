@@ -3,25 +3,30 @@
 use super::host::Leader;
 use super::{record, store};
 use crate::feature_level::{self, Scope};
+use crate::images::lookup;
 use crate::manager::Manager;
+use futures_util::future::join_all;
 use serde::Deserialize;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm::{
     PlannedRequest, STACK_CHANGE_BYTES_MAX, STACK_INPUTS_MAX, STACK_NOTES_MAX, StackChange,
     StackChangeResponse,
 };
-use shoal_node_core_cluster::validate;
+use shoal_node_core_cluster::{images, validate};
 use shoal_node_core_compose::history::{self, SERVICES_BYTES_MAX, Target};
 use shoal_node_core_compose::{Live, STACK_LABEL};
 use shoal_node_stacks::{Deploy, Rollback, api};
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{FeatureLevel, NetworkId};
+use shoal_raft_objects::{FeatureLevel, NetworkId, ServiceVersion};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// In bytes, of a token, a commit and a user's name.
 const TEXT_MAX: usize = 200;
 /// In bytes, of the digest of a note or an input.
 const DIGEST_MAX: usize = 16;
+/// Silent nodes that one error names.
+const LISTED_MAX: usize = 10;
 
 pub(crate) async fn submit(
     manager: &Arc<Manager>,
@@ -119,8 +124,10 @@ async fn check(
 ) -> Result<Vec<PlannedRequest>> {
     let (revisions, live) = store::settled(state, stack, manager.ledger.now().clock);
     let target = record::target(stack, &revisions, &live, change)?;
+    let mut earlier = Vec::new();
     if deploy.is_none() {
         check_references(state, stack, &target, &live)?;
+        earlier.clone_from(&target.services);
     }
     let leader = Leader::new(manager, stack, change, None)?;
     let (leave_data, role) = (change.leave_data.clone(), change.author.grant.role);
@@ -142,14 +149,58 @@ async fn check(
     let checked = tokio::task::spawn_blocking(checked)
         .await
         .map_err(Error::internal)?;
-    checked.map_err(|error| {
+    let requests = checked.map_err(|error| {
         let message = api::message(&error);
         match &error {
             _ if api::is_denied(&error) => Error::forbidden(message),
             _ if api::is_transient(&error) => Error::unavailable(message),
             _ => Error::invalid(message),
         }
-    })
+    })?;
+    earlier.retain(|version| requests.iter().any(|it| it.subject == version.spec.name));
+    check_images(manager, state, stack, &earlier, &live).await?;
+    Ok(requests)
+}
+
+/// A revision's images can be removed by force, or lost with their nodes.
+async fn check_images(
+    manager: &Manager,
+    state: &State,
+    stack: &str,
+    written: &[ServiceVersion],
+    live: &[Live],
+) -> Result<()> {
+    let mut needed = Vec::new();
+    for version in written {
+        let name = &version.spec.name;
+        let deployed = live.iter().find(|now| now.name() == name).map(Live::version);
+        let own = images::revived(version, deployed.as_ref()).into_iter();
+        needed.extend(own.map(|image| (name, image)));
+    }
+    let mut searches = Vec::new();
+    for (_, image) in &needed {
+        searches.push(lookup::search(&manager.images, &image.ids));
+    }
+    let results = join_all(searches).await;
+    let (mut lines, mut silent) = (String::new(), BTreeSet::new());
+    for ((service, image), result) in needed.iter().zip(results) {
+        if let Err(nodes) = result {
+            lines += &format!("\n  {service}: no node has {}", image.name);
+            silent.extend(nodes);
+        }
+    }
+    if lines.is_empty() {
+        return Ok(());
+    }
+    lines += "\nDeploy the earlier version of the project, or choose another revision with --to";
+    let silent = silent.iter().filter_map(|id| state.node(id)).take(LISTED_MAX);
+    let silent = Vec::from_iter(silent.map(|node| node.display_name())).join(", ");
+    if !silent.is_empty() {
+        lines += &format!("\nOr try again when these nodes respond, which may have a copy: {silent}");
+    }
+    Err(Error::invalid(format!(
+        "stack {stack} cannot be rolled back, and nothing was changed:{lines}"
+    )))
 }
 
 /// A revision does not keep a user from removing a network, a secret or a config.

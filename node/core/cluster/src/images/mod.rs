@@ -5,6 +5,7 @@ pub(crate) mod ahead;
 mod describe;
 mod needed;
 mod resolve;
+mod revived;
 pub mod spares;
 #[cfg(test)]
 mod tests;
@@ -12,6 +13,7 @@ mod tests;
 pub use describe::describe;
 pub use needed::{needed_by_node, needed_by_services, needed_by_specs};
 pub use resolve::Resolution;
+pub use revived::{Revived, revived};
 
 use crate::keys::{Key, may_receive};
 use crate::scheduler::filter::platform::runs_architecture;

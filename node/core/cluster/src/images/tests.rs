@@ -345,3 +345,31 @@ fn other_nodes_of_its_architecture_get_a_copy_of_a_build() {
         assert_eq!(Vec::from_iter(nodes.iter().map(|node| node.id.as_str())), ["m"]);
     }
 }
+
+#[test]
+fn a_rollback_revives_what_has_changed_and_is_in_no_registry() {
+    let state = cluster(true, "x86_64");
+    let id = |digit: &str| format!("sha256:{}", digit.repeat(64));
+    let version = |name: &str, image: Option<ServiceImage>| {
+        let mut version = shoal_raft_objects::ServiceVersion::default();
+        (version.spec.task_template, version.image) = (spec(name), image.map(Arc::new));
+        version
+    };
+    let names = |earlier, deployed| Vec::from_iter(revived(earlier, deployed).into_iter().map(|it| it.name));
+    let (by_id, newer) = (version(&id("a"), None), version(&id("b"), None));
+    assert_eq!(names(&by_id, Some(&newer)), ["the image sha256:aaaaaaaaaaaa"]);
+    let by_tag = version("app", built(&state, &id("a")));
+    assert_eq!(names(&by_tag, None), ["the image sha256:aaaaaaaaaaaa (app)"]);
+    assert_eq!(names(&by_tag, Some(&by_id)), [""; 0]);
+
+    let pulled = version("app", Some(resolve(&state, "app", &[], Some("D"))));
+    let pinned = version(&format!("app@{}", id("c")), None);
+    let mut with_files = version("app", None);
+    let source = format!("shoal-files:s@{}", id("d"));
+    let mount = serde_json::json!({"Type": "image", "Source": source, "Target": "/site"});
+    let container = with_files.spec.task_template.container_spec.as_mut().unwrap();
+    container.mounts.push(serde_json::from_value(mount).unwrap());
+    assert_eq!([names(&pulled, None), names(&pinned, None)].concat(), [""; 0]);
+    assert_eq!(names(&with_files, Some(&pulled)), ["the project files for /site"]);
+    assert_eq!(names(&with_files, Some(&with_files)), [""; 0]);
+}

@@ -183,6 +183,42 @@ volumes: {data: }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_rollback_to_an_image_that_no_node_has_changes_nothing() {
+    let file = r#"
+x-quick: &quick
+  command: sleep 991
+  stop_signal: SIGKILL
+  deploy: {update_config: {monitor: 300ms}, rollback_config: {monitor: 300ms}, placement: {constraints: [node.role==manager]}}
+services:
+  api: {<<: *quick, image: IMAGE}
+  web: {<<: *quick, build: {dockerfile_inline: "FROM IMAGE\nCOPY page /page"}}
+"#;
+    let mut c = Cluster::form(1, 1);
+    let (managers, workers) = c.hosts.split_at_mut(1);
+    let p = Project::new(&managers[0], "app", file);
+    p.expect(DEPLOY, 0, &[]);
+    let image = p.docker("inspect -f {{.Image}} app_web.1");
+    let archive = p.dir.with_extension("tar").display().to_string();
+    p.docker(&format!("save -o {archive} {image}"));
+    p.edit("compose.yaml", "sleep 991", "sleep 992");
+    p.edit("page", "1", "2");
+    p.expect(DEPLOY, 0, &[]);
+    workers[0].crash();
+    p.docker("container prune -f");
+    p.docker(&format!("rmi --force {image}"));
+
+    let missing = format!("app_web: no node has the image {}", &image[..19]);
+    let said = ["nothing was changed", &missing, "may have a copy: host2"];
+    let refused = || p.expect("rollback --timeout 1m", 1, &said);
+    assert_eq!(p.restarted_by(refused), [""; 0]);
+    assert_eq!(outcomes(&p), "succeeded succeeded");
+
+    p.docker(&format!("load -i {archive}"));
+    p.expect("rollback --timeout 3m", 0, &["is rolled back to revision 1"]);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_rollback_that_fails_on_newer_data_names_the_way_back() {
     let file = r#"
 services:
