@@ -132,7 +132,7 @@ pub struct Boot {
     pub takes_over: bool,
 }
 
-/// The IPv4 network around a node. Each list is sorted, and in CIDR notation.
+/// The IPv4 network around a node. Each list is sorted, and addresses are in CIDR notation.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Underlay {
@@ -144,10 +144,21 @@ pub struct Underlay {
     pub bridges: Vec<String>,
     /// The largest packet that reaches all other nodes; `None` until the daemon has measured it.
     pub mtu: Option<u32>,
+    /// Those that have been broken for some time, while the node reaches others.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub broken_paths: Vec<DataPath>,
+}
+
+/// The path to another node. Plain and encrypted networks use different UDP ports, so they fail independently.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DataPath {
+    pub node: NodeId,
+    pub encrypted: bool,
 }
 
 impl Underlay {
     const ENTRIES_MAX: usize = 64;
+    const ID_BYTES_MAX: usize = 64;
 
     /// Limits its size in the Raft log.
     pub fn bound(&mut self) {
@@ -160,6 +171,9 @@ impl Underlay {
             list.retain(|entry| entry.len() <= "255.255.255.255/32".len());
             list.truncate(Self::ENTRIES_MAX);
         }
+        self.broken_paths
+            .retain(|path| path.node.as_str().len() <= Self::ID_BYTES_MAX);
+        self.broken_paths.truncate(Self::ENTRIES_MAX);
     }
 }
 

@@ -32,7 +32,7 @@ impl StopReason {
             Self::NodeDown => "its node was down",
             Self::NodeRemoved => "its node was removed",
             Self::NodeDrained => "its node was drained",
-            Self::NodeCondition => "its node's disk was full or hung",
+            Self::NodeCondition => "its node had a full or hung disk, or a broken data path",
             Self::NodeReturned => "the node of the task that it was to replace returned",
             Self::LeaseExpired => "its lease expired",
             Self::Constraints => "its node no longer met the constraints",

@@ -57,7 +57,7 @@ pub(crate) fn changes(runner: &TaskRunner) -> watch::Receiver<()> {
         runner.inventory.volumes.changes(),
     );
     let (mut conditions, mut data_path) = (runner.conditions.changes(), runner.overlays.condition());
-    let mut mtu = runner.overlays.path_mtu();
+    let (mut mtu, mut broken_paths) = (runner.overlays.path_mtu(), runner.overlays.broken_paths());
     let mut last = runner.description.value.subscribe();
     let (any, changes) = watch::channel(());
     tokio::spawn(async move {
@@ -68,6 +68,7 @@ pub(crate) fn changes(runner: &TaskRunner) -> watch::Receiver<()> {
                 Ok(()) = conditions.changed() => {}
                 Ok(()) = data_path.changed() => {}
                 Ok(()) = mtu.changed() => {}
+                Ok(()) = broken_paths.changed() => {}
                 Ok(()) = last.changed() => {}
                 () = any.closed() => return,
             }

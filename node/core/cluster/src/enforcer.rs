@@ -3,7 +3,7 @@
 use crate::draft::Draft;
 use crate::node_loss::Policy;
 use crate::orchestrator::update;
-use crate::replacement::{leaves_faulty_disk, lost, version};
+use crate::replacement::{leaves_broken_path, leaves_faulty_disk, lost, version};
 use crate::scheduler::filter::disk;
 use crate::scheduler::fit;
 use crate::step::earliest;
@@ -51,7 +51,9 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::Moved)
     } else if task.slot != 0
         && node.status.state == NodeState::Ready
-        && ((is_unstarted && should_avoid_disk(state, task)) || leaves_faulty_disk(state, task))
+        && ((is_unstarted && should_avoid_disk(state, task))
+            || leaves_faulty_disk(state, task)
+            || leaves_broken_path(state, task))
     {
         Some(StopReason::NodeCondition)
     } else if !is_assigned(task)

@@ -12,6 +12,7 @@
 
 pub mod allocator;
 pub mod assignments;
+mod broken_paths;
 pub mod closed_ports;
 pub mod concern;
 pub mod constraint;

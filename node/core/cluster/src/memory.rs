@@ -61,7 +61,7 @@ pub struct Memory {
     pub(crate) acknowledgements: Acknowledgements,
     pub(crate) depends: depends::Memory,
     pub(crate) balanced: rebalance::Memory,
-    /// The services with a task whose [stay](crate::enforcer::is_spared) depends on the room on other nodes.
+    /// The services with a task whose [stay](crate::enforcer::is_spared) depends on other nodes: on their room, or on the paths to them.
     pub(crate) spared: BTreeSet<ServiceId>,
     pub(crate) standby: standby::Memory,
     writes_max: usize,

@@ -44,7 +44,7 @@ pub fn describe(sid: &str, interfaces: &[Interface], resolv_conf: &str) -> Under
         routes: list(routes.filter(|route| !is_default_route(route))),
         name_servers: list(servers.iter().map(|server| server.address.into())),
         bridges: list(bridges.iter().flat_map(|link| &link.addresses).map(IpNet::trunc)),
-        mtu: None,
+        ..Underlay::default()
     };
     underlay.bound();
     underlay

@@ -101,7 +101,10 @@ pub(crate) fn reconcile(
         .continue_value()
         .flatten();
     wake_at = earliest(wake_at, at);
-    let is_spared = |task: &Arc<Task>| enforcer::is_spared(draft.state(), &service, task);
+    let is_spared = |task: &Arc<Task>| {
+        enforcer::is_spared(draft.state(), &service, task)
+            || crate::broken_paths::may_cut_off(draft.state(), task)
+    };
     if draft.state().tasks_of_service(id).any(is_spared) {
         memory.spared.insert(id.clone());
     }

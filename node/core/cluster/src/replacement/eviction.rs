@@ -1,13 +1,14 @@
-//! Replaces the serving tasks of a node that is drained, no longer meets their constraints, or has a hung or full disk.
+//! Replaces the serving tasks of a node that is drained, no longer meets their constraints, or has a faulty disk or data path.
 
 use super::pair::{can_stage, is_serving};
 use super::{confirm, lost, overlap, request, shut_down, version};
 use crate::draft::Draft;
-use crate::enforcer;
 use crate::orchestrator::{Scene, Slot, replica_tasks, update};
 use crate::scheduler::filter::disk;
+use crate::scheduler::fit;
 use crate::step::earliest;
 use crate::task::{self, ended_by_itself, is_assigned, is_on_lost_node, is_over, is_wanted};
+use crate::{broken_paths, enforcer};
 use shoal_node_core_host::task::restart_rules;
 use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
@@ -81,6 +82,28 @@ pub(crate) fn leaves_faulty_disk(state: &State, old: &Task) -> bool {
         && overlap::may_run_beside(state, old)
         && can_await_successor(state, old)
         && (replica_tasks(state, old).any(|new| is_successor(new)) || is_needed())
+}
+
+/// Whether a task leaves for a node without a broken path, because one cuts it off. A task that serves waits for its successor.
+pub(crate) fn leaves_broken_path(state: &State, old: &Task) -> bool {
+    // It may be waiting for a service that it cannot reach.
+    let is_starting = old.status.state == TaskState::Starting && is_wanted(old) && old.move_id.is_empty();
+    // A replacement that has begun is completed, although its successor may end the reason for it.
+    let is_successor = |new: &Task| {
+        is_wanted(new)
+            && is_assigned(new)
+            && new.move_id.is_empty()
+            && new.spec_version == old.spec_version
+            && !broken_paths::has_any(state, &new.node_id)
+    };
+    let is_needed = || {
+        broken_paths::cuts_off(state, old)
+            && fit::elsewhere_among(state, old, |node| broken_paths::is_refuge(state, node))
+    };
+    broken_paths::has_any(state, &old.node_id)
+        && (is_starting || can_await_successor(state, old))
+        && overlap::may_run_beside(state, old)
+        && ((!is_starting && replica_tasks(state, old).any(|new| is_successor(new))) || is_needed())
 }
 
 pub(crate) enum Departure {

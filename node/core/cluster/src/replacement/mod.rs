@@ -19,7 +19,9 @@ mod ports;
 mod stop;
 pub(crate) mod version;
 
-pub(crate) use eviction::{Departure, Drains, awaits_successor, depart, evict, leaves_faulty_disk};
+pub(crate) use eviction::{
+    Departure, Drains, awaits_successor, depart, evict, leaves_broken_path, leaves_faulty_disk,
+};
 pub(crate) use overlap::starts_first;
 pub(crate) use pair::{is_serving, is_staged, outgoing, predecessor};
 pub use ports::unchecked_ports;

@@ -6,7 +6,7 @@ use crate::node_loss::{self, Policy};
 use crate::orchestrator::{rebalance, replica_tasks, update};
 use crate::scheduler::filter::disk;
 use crate::task::{is_assigned, is_desired, is_wanted};
-use crate::volumes;
+use crate::{broken_paths, volumes};
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, run_options};
 use shoal_node_core_host::task::addresses::has_fixed;
@@ -22,7 +22,7 @@ pub(crate) fn starts_first(state: &State, old: &Task) -> bool {
         let may_be_singleton = service.spec.labels.contains_key(IF_SERVER) && !serves_application(old);
         let is_requested = (update::UpdatePolicy::of(service).start_first && !may_be_singleton)
             || rebalance::handover(service).is_some_and(|handover| handover.old == old.id);
-        (is_requested || overlaps_on_hung_disk(state, old) || overlaps_on_full_disk(state, old))
+        (is_requested || overlaps_on_hung_disk(state, old) || overlaps_on_faulty_node(state, old))
             && !has_fixed(&old.spec)
             && !has_fixed(&service.spec.task_template)
             && old.lease.is_none()
@@ -59,12 +59,12 @@ pub(super) fn overlaps_on_hung_disk(state: &State, old: &Task) -> bool {
     state.node(&old.node_id).is_some_and(|node| disk::is_hung(node)) && may_run_beside(state, old)
 }
 
-/// Whether `old` is on a full disk, and has a successor on another node that may run beside it.
-fn overlaps_on_full_disk(state: &State, old: &Task) -> bool {
+/// Whether `old` is on a full disk or at a broken path, and has a successor on another node that may run beside it.
+fn overlaps_on_faulty_node(state: &State, old: &Task) -> bool {
     let is_elsewhere = |new: &Task| is_wanted(new) && is_assigned(new) && new.node_id != old.node_id;
     state
         .node(&old.node_id)
-        .is_some_and(|node| disk::fault(node).is_some())
+        .is_some_and(|node| disk::fault(node).is_some() || broken_paths::has_any(state, &node.id))
         && replica_tasks(state, old).any(|new| is_elsewhere(new) && new.spec_version == old.spec_version)
         && may_run_beside(state, old)
 }

@@ -64,13 +64,20 @@ impl<'a> Fit<'a> {
 
 /// Whether another node could take the next task of this assigned one's replica.
 pub(crate) fn elsewhere(state: &State, task: &Task) -> bool {
+    elsewhere_among(state, task, |_| true)
+}
+
+pub(crate) fn elsewhere_among(state: &State, task: &Task, is_target: impl Fn(&Node) -> bool) -> bool {
     let next = Task {
         node_id: NodeId::default(),
         status: Default::default(),
         ..task.clone()
     };
     let mut fit = Fit::new(state, &next);
-    let mut others = state.nodes().iter().filter(|node| node.id != task.node_id);
+    let mut others = state
+        .nodes()
+        .iter()
+        .filter(|node| node.id != task.node_id && is_target(node));
     task.slot != 0 && others.any(|node| fit.on(node, &BTreeSet::new()))
 }
 

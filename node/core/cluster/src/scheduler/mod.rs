@@ -26,7 +26,7 @@ use crate::replacement::{self, is_serving, order};
 use crate::status::text::NO_NODE;
 use crate::task::{PENDING, is_lost, is_wanted};
 use crate::volumes;
-use crate::{data, moves, node_loss, standby};
+use crate::{broken_paths, data, moves, node_loss, standby};
 use filter::Pipeline;
 use retry::Retry;
 use shoal_raft_objects::{ConditionKind, Node, NodeId, ServiceId, Task, TaskId, TaskState};
@@ -265,6 +265,11 @@ fn place_free(
         if tree.is_flat() && ideal >= tasks.len() + SPARE_CANDIDATES {
             break;
         }
+    }
+    // Before the spread preferences, or a task that leaves a broken path could be placed at its other end.
+    let is_refuge = |(node, _): &(&Arc<Node>, Candidate)| broken_paths::is_refuge(draft.state(), node);
+    if !first.networks.is_empty() && admitted.iter().any(is_refuge) {
+        admitted.retain(|(node, _)| !broken_paths::has_any(draft.state(), &node.id));
     }
     // Among equals the lower id wins.
     admitted.sort_by_key(|(node, _)| &node.id);

@@ -77,7 +77,8 @@ impl<'a> Planner<'a> {
             // A paused node keeps what it has.
             replicas.retain(|task| node.is_schedulable() && task.status.state == TaskState::Running);
             replicas.sort_by_key(|task| task.slot);
-            let load = (is_target(node) && !super::is_impaired(node)).then(|| load_of(state, &node.id));
+            let load = (is_target(node) && crate::broken_paths::is_refuge(state, node))
+                .then(|| load_of(state, &node.id));
             sites.push(Site {
                 node,
                 levels,

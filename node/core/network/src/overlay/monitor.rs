@@ -5,16 +5,20 @@
 use super::paths::{Path, Paths};
 use super::verdicts::{ROTATING, ROTATING_SUSPECT, Verdicts, rotate};
 use shoal_raft_objects::{Condition, ConditionKind, NodeId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Consecutive rounds with a working path that end this node's isolation.
 const ROUNDS_TO_RECONNECT: usize = 2;
+/// Rounds after a verdict until the managers learn of it. A dead or isolated node is known as such by then.
+const ROUNDS_TO_REPORT: usize = 6;
 /// Nodes in one warning.
 const NAMED_NODES_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub struct Monitor {
     verdicts: Verdicts<Path>,
+    /// The rounds since each broken path's verdict.
+    ages: BTreeMap<Path, usize>,
     cursor: Option<Path>,
     broken_cursor: Option<Path>,
     /// A plain path that worked in the last round. It is probed again, so that a run of dead peers does not look like isolation.
@@ -57,6 +61,13 @@ impl Monitor {
         for (path, works) in results {
             self.verdicts.record(path, *works);
         }
+        let age = |path| self.ages.get(path).map_or(0, |age| age.saturating_add(1));
+        self.ages = self
+            .verdicts
+            .failed
+            .keys()
+            .map(|path| (path.clone(), age(path)))
+            .collect();
         let plain = || results.iter().filter(|(path, _)| !path.encrypted);
         self.anchor = plain().find(|(_, works)| *works).map(|(path, _)| path.clone());
         if self.anchor.is_some() {
@@ -81,6 +92,22 @@ impl Monitor {
 
     pub fn broken_paths(&self) -> BTreeSet<Path> {
         self.verdicts.failed.keys().cloned().collect()
+    }
+
+    /// The broken paths to report to the managers, who move tasks for them.
+    pub fn lasting(&self, paths: &Paths) -> Vec<Path> {
+        let is_up = |path| {
+            paths
+                .remotes
+                .get(path)
+                .is_some_and(|remote| !remote.lost && !remote.silent)
+        };
+        let is_old = |path| self.ages.get(path).is_some_and(|age| *age >= ROUNDS_TO_REPORT);
+        let broken = self.verdicts.failed.keys();
+        broken
+            .filter(|path| !self.isolated && is_up(*path) && is_old(*path))
+            .cloned()
+            .collect()
     }
 
     pub fn condition(&self, paths: &Paths) -> Option<Condition> {
@@ -115,7 +142,7 @@ impl Monitor {
         };
         let workaround = match named.len() {
             1 => {
-                ". Until the repair, services on the two nodes cannot reach each other: if one of them has no data, drain it with `shoal node drain NODE`"
+                ". Until the repair, stateless replicas that need this path move to a third node; move others with `shoal service move`"
             }
             _ => "",
         };
@@ -185,10 +212,25 @@ mod tests {
             run(&mut monitor, &paths, 60, others_connect, |p| *p < path(working));
             assert!(!monitor.isolated && monitor.warning(&paths).is_some(), "{peers}");
             assert_eq!(monitor.broken_paths().len(), peers - working);
-            let advises_drain = monitor
+            let advises_move = monitor
                 .warning(&paths)
-                .is_some_and(|text| text.contains("node drain"));
-            assert_eq!(advises_drain, peers == 1);
+                .is_some_and(|text| text.contains("service move"));
+            assert_eq!(advises_move, peers == 1);
+        }
+    }
+
+    #[test]
+    fn only_a_lasting_fault_between_two_live_nodes_is_reported() {
+        let (mut monitor, mut paths) = (Monitor::default(), paths(3));
+        paths.remotes.entry(path(2)).or_default().silent = true;
+        for (rounds, working, expected) in [
+            (9, 1, vec![]),
+            (1, 1, vec![path(1)]),
+            (2, 3, vec![]),
+            (20, 0, vec![]),
+        ] {
+            run(&mut monitor, &paths, rounds, true, |p| *p < path(working));
+            assert_eq!(monitor.lasting(&paths), expected, "{rounds} rounds");
         }
     }
 

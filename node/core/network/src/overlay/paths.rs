@@ -15,12 +15,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::Ipv4Addr;
 
-/// Plain and encrypted networks use different UDP ports, so they fail independently.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Path {
-    pub node: NodeId,
-    pub encrypted: bool,
-}
+pub use shoal_raft_objects::node::DataPath as Path;
 
 /// This node's beacon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::table::NetworkTable;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_network::overlay::{
-    Avoided, BeaconPlan, Condition, Evidence, HostProbe, Layout, NodeId, Paths,
+    Avoided, BeaconPlan, Condition, Evidence, HostProbe, Layout, NodeId, Path, Paths,
 };
 use shoal_node_drivers_network::overlay::{Beacon, probe_hosts, request_echoes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,7 @@ pub(super) struct DataPath {
     /// Locked before `State::now`.
     beacon: Mutex<OwnBeacon>,
     condition: watch::Sender<Option<Condition>>,
+    lasting: watch::Sender<Vec<Path>>,
     warning: Mutex<Option<String>>,
     /// When each task on the ingress network was last known to be down.
     down_at: Mutex<BTreeMap<Ipv4Addr, Instant>>,
@@ -103,6 +104,11 @@ impl OverlayNetworks {
     /// Has a value while this node is at fault for a broken data path.
     pub fn condition(&self) -> watch::Receiver<Option<Condition>> {
         self.0.inner.overlay.data_path.condition.subscribe()
+    }
+
+    /// The broken paths that the managers are to know.
+    pub fn broken_paths(&self) -> watch::Receiver<Vec<Path>> {
+        self.0.inner.overlay.data_path.lasting.subscribe()
     }
 
     /// Lists the tasks that the proxy uses only as a last resort; `None` until the cluster's networks are known.
@@ -258,19 +264,27 @@ impl OverlayNetworks {
         }
     }
 
-    /// Publishes the condition and the warning, and logs their changes.
+    /// Publishes the condition, the broken paths and the warning, and logs their changes.
     pub(super) fn report_paths(&self) {
         let state = &self.0.inner.overlay;
         let mut reported = state.data_path.warning.lock();
-        let (condition, warning) = {
+        let (condition, lasting, warning) = {
             let mut now = state.now.lock();
             let paths = now.paths();
-            (now.monitor.condition(&paths), now.monitor.warning(&paths))
+            (
+                now.monitor.condition(&paths),
+                now.monitor.lasting(&paths),
+                now.monitor.warning(&paths),
+            )
         };
         state
             .data_path
             .condition
             .send_if_modified(|old| std::mem::replace(old, condition) != *old);
+        state
+            .data_path
+            .lasting
+            .send_if_modified(|old| std::mem::replace(old, lasting) != *old);
         if *reported != warning {
             match &warning {
                 Some(reason) => tracing::warn!(reason, "could not reach other nodes on the data path"),

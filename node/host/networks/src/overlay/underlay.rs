@@ -46,6 +46,7 @@ impl OverlayNetworks {
             [HOST_FILE, RESOLVED_FILE].map(|file| shoal_node_os::file::read_text(file).unwrap_or_default());
         Some(Underlay {
             mtu: *self.0.inner.overlay.checks.mtu.borrow(),
+            broken_paths: self.broken_paths().borrow().clone(),
             ..underlay::describe(&self.0.inner.sid, &interfaces, &files.join("\n"))
         })
     }

@@ -1,6 +1,6 @@
 //! Probes on the data path tell a silent daemon from a dead host, and find broken paths between nodes.
 
-use crate::mesh::{LIMIT, servers};
+use crate::mesh::{LIMIT, exec, get, servers};
 use serde_json::Value;
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, eventually, run_ok};
@@ -178,6 +178,54 @@ fn an_only_replica_behind_a_blocked_data_path_gets_a_spare() {
     });
     await_tasks_reached(&cluster, &client, &[1, 1, 1]);
     assert_eq!(cluster.pids(2), original);
+}
+
+#[test]
+#[ignore = "takes a minute"]
+fn an_application_leaves_the_broken_path_to_its_database() {
+    for (option, port) in [("--attachable", 4789), ("--opt=encrypted", 4790)] {
+        let mut cluster = Cluster::form(1, 2);
+        let client = cluster.world.host();
+        let manager = &cluster.hosts[0];
+        manager.docker_ok(&["network", "create", "-d", "overlay", option, "mesh"]);
+        let volume = "--mount=type=volume,src=data,dst=/data";
+        servers(
+            &cluster,
+            "db",
+            1,
+            &["--network=mesh", volume, "--constraint=node.hostname==host3"],
+        );
+        let set = |availability: &str| {
+            for node in ["host1", "host3"] {
+                manager.docker_ok(&["node", "update", "--availability", availability, node]);
+            }
+        };
+        set("pause");
+        servers(
+            &cluster,
+            "web",
+            1,
+            &["--network=mesh", "--publish=8080:80", "--stop-signal=KILL"],
+        );
+        set("active");
+        await_tasks_reached(&cluster, &client, &[1, 1, 1]);
+        let database = cluster.pids(2);
+
+        let rule = format!("ip saddr {} udp dport {port} drop", cluster.hosts[1].address);
+        filter(&cluster.hosts[2], "input", &rule);
+        let blocked = Instant::now();
+        eventually("the application has moved", 3 * LIMIT, || {
+            let served = connect(&client, &manager.address).and_then(request);
+            assert!(served.is_some(), "a request failed during the move");
+            (cluster.pids(0).len() == 1 && cluster.pids(1).is_empty()).then_some(())
+        });
+        println!("moved after {:?}", blocked.elapsed());
+        let response = exec(manager, "web", &get("db", "cgi-bin/who"));
+        assert!(response.is_some_and(|response| response.contains("200 OK")));
+        await_tasks_reached(&cluster, &client, &[1, 1, 1]);
+        assert_eq!(cluster.pids(2), database);
+        assert!(blamed(&cluster).is_empty() && warns(&cluster.hosts[1]));
+    }
 }
 
 #[test]

@@ -1,5 +1,6 @@
 mod absent_constraints;
 mod bad_versions;
+mod broken_path;
 mod clocks;
 mod conflicts;
 mod drain_plan;
