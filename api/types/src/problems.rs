@@ -117,7 +117,7 @@ impl Problem {
     }
 }
 
-/// The failures that a node's ingress proxy sees.
+/// What a node's ingress proxy sees of its routes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyFindings {
@@ -125,6 +125,8 @@ pub struct ProxyFindings {
     pub hung: bool,
     /// By task id: `refused`, `unreachable`, `silent`, `broken` or `server-error`. Releases may add causes.
     pub failing: BTreeMap<String, String>,
+    /// The ids of the tasks that have given a visitor a good response.
+    pub proven: BTreeSet<String>,
     /// The names of services for which requests find no task.
     pub unserved: BTreeSet<String>,
 }

@@ -253,9 +253,10 @@ pub trait Executor: Send + Sync + 'static {
         let _ = (task, report);
     }
 
-    /// Whether the running container responds to its route's HTTP probe without an error. It may try for minutes.
-    async fn passes_probe(&self, task: &Task) -> bool {
-        let _ = task;
+    /// Whether the running container responds to its route's HTTP probe without an error. It tries until it does, and
+    /// reports the error that the task shows meanwhile.
+    async fn passes_probe(&self, task: &Task, report: &(dyn Fn(String) + Sync)) -> bool {
+        let _ = (task, report);
         false
     }
 

@@ -11,6 +11,7 @@ use crate::provided_secrets::SecretProviders;
 use crate::reporter::Reporter;
 use crate::worker::Worker;
 use parking_lot::Mutex;
+use shoal_node_core_host::task::http_probe::is_doubt;
 use shoal_node_core_host::task::local_restart::Attempts;
 use shoal_node_core_host::taskstep::{self, Act, Outcome, Report};
 use shoal_raft_objects::task::ContainerStatus;
@@ -274,22 +275,33 @@ impl Runner {
     /// Meanwhile the managers learn which ports the task serves, and so which its successor has to.
     async fn await_end(&mut self, task: &Task) -> Result<Exit, Failure> {
         let (shared, status) = (self.shared.clone(), self.status.clone());
-        let report = |ports, error| {
-            let (mut status, ports) = (status.lock(), Some(ports));
-            if status.served_ports != ports || status.err != error {
-                (status.served_ports, status.err) = (ports, error);
+        let change = |edit: &dyn Fn(&mut TaskStatus)| {
+            let mut status = status.lock();
+            let before = status.clone();
+            edit(&mut status);
+            if *status != before {
                 // As in `Task::mark_changed`: the time is that of its start.
                 status.timestamp.0 = status.timestamp.0.wrapping_add(1);
                 shared.reporter.report(&task.id, &status);
             }
         };
+        let report = |ports: Vec<u16>, error: String| {
+            change(&|status| {
+                status.served_ports = Some(ports.clone());
+                // Only the probe ends its doubt.
+                if !is_doubt(&status.err) {
+                    status.err.clone_from(&error);
+                }
+            });
+        };
+        let doubt = |error: String| change(&|status| status.err.clone_from(&error));
         let probe = async {
             let has_passed = status.lock().passed_probe;
-            if !has_passed && shared.executor.passes_probe(task).await {
-                let mut status = status.lock();
-                status.passed_probe = true;
-                status.timestamp.0 = status.timestamp.0.wrapping_add(1);
-                shared.reporter.report(&task.id, &status);
+            if !has_passed && shared.executor.passes_probe(task, &doubt).await {
+                change(&|status| {
+                    status.passed_probe = true;
+                    status.err.clear();
+                });
             }
         };
         let watch = async { tokio::join!(shared.executor.watch_ports(task, &report), probe) };

@@ -75,7 +75,7 @@ impl Applier<'_> {
         };
         self.host.show(Vec::new());
         for one in watched.iter().filter(|one| one.state == State::Ready) {
-            for warning in one.failed_attempts().iter().chain(&one.misdirected) {
+            for warning in one.failed_attempts().iter().chain(&one.doubt) {
                 let warning = warning.replace(char::is_control, " ");
                 self.warn(format!("warning: {}: {warning}", one.name));
             }

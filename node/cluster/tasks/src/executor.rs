@@ -181,8 +181,8 @@ impl Executor for TaskRunner {
         crate::listening::watch_served(self, task, report).await;
     }
 
-    async fn passes_probe(&self, task: &Task) -> bool {
-        crate::probe::passes(self, task).await
+    async fn passes_probe(&self, task: &Task, report: &(dyn Fn(String) + Sync)) -> bool {
+        crate::probe::passes(self, task, report).await
     }
 
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError> {

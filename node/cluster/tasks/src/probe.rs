@@ -4,7 +4,6 @@ use crate::listening::{CONNECT_TIMEOUT, REPORT_INTERVAL, http_ports, ingress_att
 use crate::{TaskRunner, health};
 use shoal_api_types::container::ContainerInspect;
 use shoal_node_core_host::task::http_probe::{self, Blame, Probe};
-use shoal_node_core_host::task::start;
 use shoal_raft_objects::{Task, TaskState};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -20,6 +19,8 @@ const REST_BYTES_MAX: u64 = 1 << 20;
 /// Between two probes; longer each time.
 const PAUSE_FIRST: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// For a running task, which may log each probe as an error for as long as it runs.
+const RUNNING_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Returns once a new task passes the probe that its predecessor has passed, or is excused. False if its process has ended.
 pub(crate) async fn await_passed(
@@ -62,8 +63,8 @@ pub(crate) async fn await_passed(
     false
 }
 
-/// Whether a running task passes the probe within the time that a successor would get.
-pub(crate) async fn passes(runner: &TaskRunner, task: &Task) -> bool {
+/// Returns once a running task passes the probe, and reports the [doubt](Probe::doubt) until then. False if it gets no probe.
+pub(crate) async fn passes(runner: &TaskRunner, task: &Task, report: &(dyn Fn(String) + Sync)) -> bool {
     if Probe::of(task).is_none() {
         return false;
     }
@@ -74,13 +75,20 @@ pub(crate) async fn passes(runner: &TaskRunner, task: &Task) -> bool {
         return false;
     };
     let began = Instant::now();
-    while began.elapsed() < start::DEADLINE_DEFAULT {
-        if matches!(send(&probe, address).await, Ok(Some(status)) if !http_probe::is_error(status)) {
-            return true;
+    let doubt = |status| probe.doubt(task, address.port(), status, began.elapsed());
+    loop {
+        let found = match send(&probe, address).await {
+            Ok(Some(status)) if !http_probe::is_error(status) => return true,
+            Ok(status) => doubt(status),
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => doubt(None),
+            // A fault of this host's network is not the task's.
+            Err(_) => None,
+        };
+        if let Some(text) = found {
+            report(text);
         }
-        sleep((began.elapsed() / 2).max(PAUSE_FIRST)).await;
+        sleep((began.elapsed() / 2).clamp(PAUSE_FIRST, RUNNING_PAUSE_MAX)).await;
     }
-    false
 }
 
 async fn target(

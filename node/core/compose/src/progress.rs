@@ -10,7 +10,7 @@ use shoal_api_types::swarm::{
 };
 use shoal_node_core_cluster::status::text::{self, Cause};
 use shoal_node_core_cluster::status::{Progress, Replica, has_attempt_limit, is_blocked};
-use shoal_node_core_host::task::{shared_network, start};
+use shoal_node_core_host::task::{http_probe, shared_network, start};
 use shoal_node_core_schedule::cron;
 use shoal_node_core_schedule::depends::{self, Condition};
 use shoal_raft_objects::{self as stored, NodeId, TaskId, TaskState};
@@ -72,8 +72,8 @@ pub struct Watched {
     pub name: String,
     pub state: State,
     pub text: String,
-    /// Why visitors of its published port are refused, although it runs.
-    pub misdirected: Option<String>,
+    /// Why its visitors may not be served, although it runs.
+    pub doubt: Option<String>,
     /// This deploy wrote the spec, so a rollback is a failure.
     written: bool,
     /// The deploy's label on the spec, if another one counts as a failure.
@@ -144,7 +144,7 @@ impl Watched {
             name: name.into(),
             state: State::Starting,
             text: "starting".into(),
-            misdirected: None,
+            doubt: None,
             written,
             revision: None,
             failures: None,
@@ -274,10 +274,11 @@ impl Watched {
             .never_healthy(&replicas)
             .or(unreachable.map(|replica| replica.task.status.err.clone()));
         let mut errors = replicas.running.iter().map(|task| &task.status.err);
-        self.misdirected = errors
-            .clone()
-            .find(|error| text::cause(error) == Cause::PortMisdirected)
-            .cloned();
+        // Visitors may have disproved the probe of an unchanged task long ago.
+        let is_doubt = |error: &&String| {
+            text::cause(error) == Cause::PortMisdirected || (self.written && http_probe::is_doubt(error))
+        };
+        self.doubt = errors.clone().find(is_doubt).cloned();
         // A version that this deploy or a return has written gets its verdict while it starts.
         if let Some(error) =
             errors.find(|error| !self.written && text::cause(error) == Cause::PortUnreachable)

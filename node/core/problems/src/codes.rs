@@ -101,6 +101,7 @@ pub const CERTIFICATE_SETUP: Code = Code("certificate-setup", "Certificate set-u
 pub const ROUTE_REFUSED: Code = Code("route-refused", "Route refused", Error);
 pub const LOGIN_UNAVAILABLE: Code = Code("login-unavailable", "Login unavailable", Error);
 pub const ROUTE_FAILING: Code = Code("route-failing", "Route failing", Error);
+pub const PROBE_FAILING: Code = Code("probe-failing", "Probe failing", Warning);
 pub const PORT_UNREACHABLE: Code = Code("port-unreachable", "Port unreachable", Error);
 pub const PROXY_FAILED: Code = Code("proxy-failed", "Proxy failed", Error);
 pub const NO_PROXY: Code = Code("no-proxy", "No proxy", Error);

@@ -1,11 +1,12 @@
-//! The routes that the nodes' proxies see failing: one problem for each service.
+//! The routes that the nodes' proxies see failing, or whose tasks have served neither a probe nor a visitor: one problem for each service.
 
 use crate::codes::*;
 use shoal_api_types::problems::{Problem, ProblemKind, ProxyFindings};
-use shoal_node_core_cluster::http;
+use shoal_node_core_cluster::{http, node_loss};
+use shoal_node_core_host::task::http_probe;
 use shoal_raft_objects::ingress_entry::{BackendEntry, BackendState};
 use shoal_raft_objects::service::UpdateState;
-use shoal_raft_objects::{Now, Service, labels};
+use shoal_raft_objects::{FeatureLevel, Now, Service, labels};
 use shoal_raft_store::State;
 use std::time::Duration;
 
@@ -14,22 +15,62 @@ const START_TIME: Duration = Duration::from_secs(20);
 
 /// `proxies` has the name of each one's node.
 pub(crate) fn problems(state: &State, proxies: &[(&str, &ProxyFindings)], now: Now) -> Vec<Problem> {
-    let mut proxies = proxies.to_vec();
-    proxies.retain(|(_, seen)| !seen.failing.is_empty() || !seen.unserved.is_empty());
-    let services = state.services().iter().filter(|_| !proxies.is_empty());
-    services
-        .filter_map(|service| of_service(state, service, &proxies, now))
-        .collect()
+    let mut alarmed = proxies.to_vec();
+    alarmed.retain(|(_, seen)| !seen.failing.is_empty() || !seen.unserved.is_empty());
+    let of_service = |service: &Service| {
+        let (route, host) = service.http.as_ref()?.first_forwarded()?;
+        if http::is_stopped(service) {
+            return None;
+        }
+        // Their reasons continue the route's name.
+        let found = failing(state, service, &alarmed, now).or_else(|| unproven(state, service, proxies))?;
+        Some(Problem {
+            id: format!("ingress/{}/{}", service.id, found.code),
+            kind: ProblemKind::Service,
+            name: service.spec.name.clone(),
+            object_id: service.id.to_string(),
+            stack: http::stack(&service.spec).into(),
+            reason: format!("{host}{}{}", route.path.trim_end_matches('/'), found.reason),
+            ..found
+        })
+    };
+    let services = state.services().iter();
+    services.filter_map(|service| of_service(service)).collect()
 }
 
-fn of_service(
+/// An application may have no use for the probe's path, so one good response to a visitor outweighs it.
+fn unproven(state: &State, service: &Service, proxies: &[(&str, &ProxyFindings)]) -> Option<Problem> {
+    let tasks = || {
+        let all = state.tasks_of_service(&service.id);
+        all.filter(|task| node_loss::is_serving(state, task))
+    };
+    let first = tasks().next()?;
+    let is_unproven = tasks().all(|task| {
+        http_probe::is_doubt(&task.status.err)
+            && !proxies
+                .iter()
+                .any(|(_, seen)| seen.proven.contains(task.id.as_str()))
+    });
+    // An older proxy does not tell whom it has served.
+    if !is_unproven
+        || http::proxy_nodes(state).any(|node| node.description.feature_level() < FeatureLevel::V8)
+    {
+        return None;
+    }
+    Some(Problem {
+        node: state.node(&first.node_id)?.display_name().into(),
+        hint: format!("shoal service logs --tail 50 {}", service.spec.name),
+        ..PROBE_FAILING.because(format!(" has served no visitor yet; {}", first.status.err))
+    })
+}
+
+fn failing(
     state: &State,
     service: &Service,
     proxies: &[(&str, &ProxyFindings)],
     now: Now,
 ) -> Option<Problem> {
-    let (route, host) = service.http.as_ref()?.first_forwarded()?;
-    if http::is_stopped(service) {
+    if proxies.is_empty() {
         return None;
     }
     let backends = state
@@ -56,18 +97,9 @@ fn of_service(
     let (node, found) = all
         .into_iter()
         .min_by_key(|(node, found)| (found.severity, *node))?;
-    let path = route.path.trim_end_matches('/');
     Some(Problem {
-        id: format!("ingress/{}/{}", service.id, found.code),
-        kind: ProblemKind::Service,
-        name: service.spec.name.clone(),
-        object_id: service.id.to_string(),
-        stack: http::stack(&service.spec).into(),
         node: node.into(),
-        reason: format!(
-            "{host}{path}, through the proxy on {node}{others}: {}",
-            found.reason
-        ),
+        reason: format!(", through the proxy on {node}{others}: {}", found.reason),
         ..found
     })
 }

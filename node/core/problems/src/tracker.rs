@@ -4,7 +4,7 @@
 //! new leader sends what the old one had not. Times are by any monotonic clock.
 
 use crate::advice;
-use crate::codes::{BACKUP_UNAVAILABLE, NODE_UNREACHABLE, RESTARTING, STANDBY_FAILED};
+use crate::codes::{BACKUP_UNAVAILABLE, NODE_UNREACHABLE, PROBE_FAILING, RESTARTING, STANDBY_FAILED};
 use crate::list::order;
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemList, Severity};
 use shoal_raft_objects::Webhook;
@@ -109,6 +109,7 @@ impl Tracker {
         }
         let is_transient = [
             BACKUP_UNAVAILABLE.0,
+            PROBE_FAILING.0,
             RESTARTING.0,
             STANDBY_FAILED.0,
             NODE_UNREACHABLE.0,

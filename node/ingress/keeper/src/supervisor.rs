@@ -95,6 +95,7 @@ impl Supervisor {
                 findings: ProxyFindings {
                     hung: false,
                     failing: proxy.status.failing.clone(),
+                    proven: proxy.status.proven.clone(),
                     unserved: proxy.status.unserved.clone(),
                 },
                 checked_at: report.is_some().then(Instant::now),

@@ -49,6 +49,8 @@ pub struct Response {
     pub refused: BTreeMap<String, String>,
     /// The cause for each task that keeps failing requests: `refused`, `unreachable`, `silent`, `broken` or `server-error`.
     pub failing: BTreeMap<String, String>,
+    /// The tasks that have given a visitor of this process a good response.
+    pub proven: BTreeSet<String>,
     /// The names of services for which requests have found no task for longer than an update takes.
     pub unserved: BTreeSet<String>,
     /// Only for [`Request::Counters`].

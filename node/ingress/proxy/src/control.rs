@@ -155,6 +155,7 @@ impl Control {
             busy: self.entries.busy(),
             refused: self.entries.refused(),
             failing: self.entries.failing(),
+            proven: self.entries.proven(),
             unserved: self.entries.unserved(),
             counters,
         };

@@ -135,6 +135,12 @@ impl Entries {
         faults.collect()
     }
 
+    pub fn proven(&self) -> BTreeSet<String> {
+        let ports = self.ports.iter();
+        let proven = ports.filter(|(_, port)| port.backend.monitor.lock().health.is_proven);
+        proven.map(|((task, ..), _)| task.clone()).collect()
+    }
+
     pub fn unserved(&self) -> BTreeSet<String> {
         let unserved = self.services.values().filter(|service| service.is_unserved());
         unserved.map(|service| service.name.clone()).collect()

@@ -92,6 +92,8 @@ impl Seen {
 /// The evidence against a task since its last good response.
 #[derive(Default)]
 pub struct Health {
+    /// It has given a visitor a good response.
+    pub is_proven: bool,
     doubt: Option<Doubt>,
     failures: u32,
     confirmed: Option<Fault>,
@@ -113,7 +115,10 @@ struct Streak {
 impl Health {
     pub fn observe(&mut self, seen: Seen, now_ms: u64) {
         if seen.served {
-            *self = Self::default();
+            *self = Self {
+                is_proven: true,
+                ..Self::default()
+            };
         }
         if seen.requested || seen.fault.is_some() {
             self.doubt.get_or_insert(Doubt {

@@ -1,6 +1,7 @@
-//! Judges a routed task without a health check by one HTTP request, which counts only if its predecessor has passed it.
+//! Judges a routed task without a health check by one HTTP request, which holds it back only if its predecessor has passed it.
 //!
-//! As with a [closed port](super::routed_port), the verdict is the task's error while it stays `Starting`.
+//! As with a [closed port](super::routed_port), the verdict is then the task's error while it stays `Starting`. Any other task
+//! may have no use for the probe's path, so it runs, with a [doubt](Probe::doubt) as its error.
 
 use super::routed_port::{UNREACHABLE, WAITING, is_watched};
 use super::start;
@@ -13,6 +14,10 @@ const ERROR_TIMEOUT: Duration = Duration::from_secs(60);
 /// Outlasts the restart of a database, which must not let a broken version in.
 const SHARED_TIMEOUT: Duration = Duration::from_secs(30);
 const FAILS: &str = ", which the previous version served";
+/// Ends within a deploy's watch, so that the deploy warns.
+const DOUBT_ERROR_AFTER: Duration = Duration::from_secs(2);
+const DOUBT_WARM_UP_AFTER: Duration = Duration::from_secs(60);
+const DOUBT: &str = "failing probe of port";
 
 /// The proxy's probe, for the shortest route to the task's first HTTP port.
 #[derive(Debug, PartialEq, Eq)]
@@ -70,10 +75,34 @@ impl Probe {
             "{} {port}: {} for GET {}{FAILS}; see its logs, or add a health check if that is intended \
              (for a slow start, set {PROGRESS_DEADLINE})",
             if is_waiting { WAITING } else { UNREACHABLE },
-            status.map_or("no HTTP response".into(), |status| format!("status {status}")),
+            response(status),
             self.path
         )
     }
+
+    /// The error of a running task that has never passed, once it has failed for longer than a start explains. It fails no update.
+    pub fn doubt(&self, task: &Task, port: u16, status: Option<u16>, failing: Duration) -> Option<String> {
+        let labels = &task.service.labels;
+        let limit = match status {
+            _ if labels.contains_key(PROGRESS_DEADLINE) => {
+                start::progress_deadline(labels, &task.spec).unwrap_or(start::DEADLINE_DEFAULT)
+            }
+            Some(500) => DOUBT_ERROR_AFTER,
+            _ => DOUBT_WARM_UP_AFTER,
+        };
+        (!limit.is_zero() && failing >= limit).then(|| {
+            format!(
+                "{DOUBT} {port}: {} for GET {}; see its logs, or add a health check if that is intended \
+                 (for a slow start, set {PROGRESS_DEADLINE})",
+                response(status),
+                self.path
+            )
+        })
+    }
+}
+
+fn response(status: Option<u16>) -> String {
+    status.map_or("no HTTP response".into(), |status| format!("status {status}"))
 }
 
 /// The status in the beginning of a response.
@@ -90,6 +119,11 @@ pub fn is_error(status: u16) -> bool {
 /// Whether a task's error is [the probe's](Probe::describe).
 pub fn is_failing(error: &str) -> bool {
     error.contains(FAILS)
+}
+
+/// Whether a task's error is a [doubt](Probe::doubt).
+pub fn is_doubt(error: &str) -> bool {
+    error.starts_with(DOUBT)
 }
 
 /// Tells a broken version from a fault that it shares with its running predecessor, such as a database that is down.
@@ -152,6 +186,24 @@ mod tests {
                 let text = probe.describe(&task, 80, status, Duration::from_secs(seconds));
                 assert!(text.starts_with(verdict) && is_failing(&text), "{text}");
             }
+        }
+    }
+
+    #[test]
+    fn a_running_task_is_doubted_once_no_start_explains_its_errors() {
+        let slow = [(PROGRESS_DEADLINE, "5m")];
+        for (labels, status, seconds) in [
+            (&[][..], Some(500), 2),
+            (&[], Some(503), 60),
+            (&[], None, 60),
+            (&slow, Some(500), 300),
+        ] {
+            let task = task(labels);
+            let probe = Probe::of(&task).unwrap();
+            let doubt = |seconds| probe.doubt(&task, 80, status, Duration::from_secs(seconds));
+            assert_eq!(doubt(seconds - 1), None);
+            let text = doubt(seconds).unwrap();
+            assert!(is_doubt(&text) && !is_failing(&text), "{text}");
         }
     }
 

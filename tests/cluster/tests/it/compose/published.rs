@@ -107,10 +107,8 @@ fn a_version_that_never_listens_fails_beside_the_working_one() {
     p.expect(DEPLOY, 0, &[]);
 }
 
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_routed_version_that_responds_with_errors_fails_unless_its_predecessor_did() {
-    let file = r#"
+/// Only the route's own path has the status.
+const ROUTED: &str = r#"
 services:
   web:
     image: IMAGE
@@ -127,11 +125,56 @@ configs:
   page:
     content: |
       #!/bin/sh
-      printf 'HTTP/1.0 %s X\r\n\r\n' $$(cat /status)
+      printf 'HTTP/1.0 %s X\r\n\r\n' $$([ -z "$$PATH_INFO" ] && cat /status || echo 200)
 "#;
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_first_version_that_responds_with_errors_is_listed_until_it_serves() {
+    let c = Cluster::form(1, 1);
+    crate::ingress_process::enable(&c.hosts[0], serde_json::json!({}));
+    let file = ROUTED
+        .replace("      labels: {shoal.update.progress-deadline: 60s}\n", "")
+        .replace("monitor: 2s", "monitor: 8s");
+    let p = Project::new(&c.hosts[0], "first", &file);
+    let failure = "status 500 for GET /cgi-bin/page";
+    let deploy = || {
+        p.expect(DEPLOY, 0, &["warning: first_web: failing probe", failure]);
+        p.shoal("status --stack first", 1, &["has served no visitor yet", failure]);
+    };
+    let await_no_problem = || {
+        eventually("no problem", Duration::from_secs(90), || {
+            let mut status = p.host.shoal_command(&["status", "--stack", "first"]);
+            run(&mut status).status.success().then_some(())
+        });
+    };
+    deploy();
+    // One proxy's visitor is enough.
+    crate::ingress_process::await_page(&c.hosts[1], "http://shop.lan/cgi-bin/page/other");
+    await_no_problem();
+
+    // A new task has to prove itself again, and recovers without a visitor.
+    p.edit("compose.yaml", "FIRST: 500", "FIRST: 500, VERSION: 2");
+    deploy();
+    for host in &c.hosts {
+        for id in host.docker_ok(&["ps", "-q", "-f", "name=first_web"]).lines() {
+            // The predecessor may be stopping.
+            host.docker(&["exec", id, "sh", "-c", "echo 404 > /status"]);
+        }
+    }
+    await_no_problem();
+    assert!(
+        !p.docker("service ps -f desired-state=running first_web")
+            .contains("failing probe")
+    );
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_routed_version_that_responds_with_errors_fails_unless_its_predecessor_did() {
     let c = Cluster::form(1, 0);
     crate::ingress_process::enable(&c.hosts[0], serde_json::json!({}));
-    let p = Project::new(&c.hosts[0], "probed", file);
+    let p = Project::new(&c.hosts[0], "probed", ROUTED);
     let edit = |old, new| p.edit("compose.yaml", old, new);
     p.expect(DEPLOY, 0, &[]);
     edit("LATER: 500", "LATER: 502");
