@@ -157,7 +157,7 @@ pub struct DataPath {
 }
 
 impl Underlay {
-    const ENTRIES_MAX: usize = 64;
+    pub const ENTRIES_MAX: usize = 64;
     const ID_BYTES_MAX: usize = 64;
 
     /// Limits its size in the Raft log.

@@ -266,9 +266,9 @@ fn place_free(
             break;
         }
     }
-    // Before the spread preferences, or a task that leaves a broken path could be placed at its other end.
+    // Before the spread preferences, or a task that leaves a broken path could be placed at its other end. Data comes first.
     let is_refuge = |(node, _): &(&Arc<Node>, Candidate)| broken_paths::is_refuge(draft.state(), node);
-    if !first.networks.is_empty() && admitted.iter().any(is_refuge) {
+    if !first.networks.is_empty() && volumes.is_empty() && admitted.iter().any(is_refuge) {
         admitted.retain(|(node, _)| !broken_paths::has_any(draft.state(), &node.id));
     }
     // Among equals the lower id wins.

@@ -4,6 +4,7 @@
 
 use super::paths::{Path, Paths};
 use super::verdicts::{ROTATING, ROTATING_SUSPECT, Verdicts, rotate};
+use shoal_raft_objects::node::Underlay;
 use shoal_raft_objects::{Condition, ConditionKind, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,6 +107,7 @@ impl Monitor {
         let broken = self.verdicts.failed.keys();
         broken
             .filter(|path| !self.isolated && is_up(*path) && is_old(*path))
+            .take(Underlay::ENTRIES_MAX)
             .cloned()
             .collect()
     }

@@ -118,6 +118,15 @@ fn a_service_that_may_not_overlap_or_fits_nowhere_else_stays() {
 }
 
 #[test]
+fn a_new_replica_returns_to_its_volume_at_a_broken_path() {
+    let mut world = apart(World::new(1, 3), "replicas=1", "volume=data");
+    play(&mut world, "rm web; update db replicas=0; run 30s");
+    cut(&mut world);
+    play(&mut world, "update db replicas=1; run 30s");
+    assert_eq!(spread(&world), [0, 1, 0]);
+}
+
+#[test]
 fn nothing_moves_unless_both_ends_report_the_networks_path() {
     let mut world = apart(World::new(1, 3), "replicas=1", "volume=data");
     report(&mut world, "n1", &["n2"], false);
