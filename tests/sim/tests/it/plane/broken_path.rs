@@ -119,7 +119,9 @@ fn a_service_that_may_not_overlap_or_fits_nowhere_else_stays() {
 
 #[test]
 fn a_new_replica_returns_to_its_volume_at_a_broken_path() {
-    let mut world = apart(World::new(1, 3), "replicas=1", "volume=data");
+    let mut world = World::new(1, 3);
+    world.add_disks();
+    let mut world = apart(world, "replicas=1", "volume=data");
     play(&mut world, "rm web; update db replicas=0; run 30s");
     cut(&mut world);
     play(&mut world, "update db replicas=1; run 30s");
