@@ -214,7 +214,10 @@ fn an_application_leaves_the_broken_path_to_its_database() {
         let rule = format!("ip saddr {} udp dport {port} drop", cluster.hosts[1].address);
         filter(&cluster.hosts[2], "input", &rule);
         let blocked = Instant::now();
+        // The encrypted path is probed only while both nodes have a task on that network.
+        let mut has_warned = false;
         eventually("the application has moved", 3 * LIMIT, || {
+            has_warned |= warns(&cluster.hosts[1]);
             let served = connect(&client, &manager.address).and_then(request);
             assert!(served.is_some(), "a request failed during the move");
             (cluster.pids(0).len() == 1 && cluster.pids(1).is_empty()).then_some(())
@@ -224,7 +227,7 @@ fn an_application_leaves_the_broken_path_to_its_database() {
         assert!(response.is_some_and(|response| response.contains("200 OK")));
         await_tasks_reached(&cluster, &client, &[1, 1, 1]);
         assert_eq!(cluster.pids(2), database);
-        assert!(blamed(&cluster).is_empty() && warns(&cluster.hosts[1]));
+        assert!(has_warned && blamed(&cluster).is_empty());
     }
 }
 
