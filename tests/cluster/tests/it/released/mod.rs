@@ -11,6 +11,7 @@ mod one_host;
 mod sample;
 mod shop;
 mod site;
+mod versions;
 
 use sample::{Release, Sample};
 use shoal_tests_harness::{Host, Provider, World, eventually, run_ok, tar_of};
@@ -35,6 +36,10 @@ const BUILD_35DE545: Release = Release {
 const BUILD_2EDC93C9: Release = Release {
     archive: "2edc93c9.tar.zst",
     made_at: 1_798_879_567,
+};
+const BUILD_ED879C26: Release = Release {
+    archive: "ed879c26.tar.zst",
+    made_at: 1_799_523_708,
 };
 
 fn folder() -> PathBuf {

@@ -1,8 +1,10 @@
 //! Unpacks a sample, puts its programs back, and starts hosts at the time when it was made.
 
+use super::commands::await_output;
 use super::folder;
 use shoal_tests_harness::{Host, Provider, Tool, World, require, run_ok};
 use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -23,6 +25,7 @@ pub struct Sample {
     clock: Vec<(String, String)>,
     daemons: Vec<u32>,
     lock: Option<File>,
+    wrapper: Option<PathBuf>,
 }
 
 impl Sample {
@@ -52,6 +55,7 @@ impl Sample {
             clock: clock.map(|(name, value)| (name.into(), value)).into(),
             daemons: Vec::new(),
             lock: None,
+            wrapper: None,
         };
         run_ok(
             Command::new("tar")
@@ -76,6 +80,20 @@ impl Sample {
         sample
     }
 
+    /// Makes the daemons see the sample in the directory where it was made, for stored paths such as a host folder's.
+    /// Only their own mount namespaces have the files there.
+    pub fn mount_at(mut self, original: &str) -> Sample {
+        fs::create_dir_all(original).unwrap();
+        let (wrapper, source) = (self.path("wrapper"), self.world.dir().display());
+        let script = format!(
+            "#!/bin/sh\nexec unshare -m sh -ec 'mount --bind {source} {original}; exec \"$@\"' - \"$@\""
+        );
+        fs::write(&wrapper, script).unwrap();
+        fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).unwrap();
+        self.wrapper = Some(wrapper);
+        self
+    }
+
     pub fn path(&self, name: &str) -> PathBuf {
         self.world.dir().join(name)
     }
@@ -97,6 +115,7 @@ impl Sample {
     pub fn empty_host(&mut self) -> Host {
         let mut host = self.world.host();
         host.vars.clone_from(&self.clock);
+        host.wrapper.clone_from(&self.wrapper);
         // The samples' image names include public registries, which a test must not contact.
         host.vars
             .push(("HTTPS_PROXY".into(), "http://127.0.0.1:1".into()));
@@ -135,6 +154,24 @@ impl Sample {
         host.spawn();
         self.daemons.extend(host.daemon_pid());
         host.await_ping();
+    }
+
+    /// Starts a node of a sample with several, under its name and address.
+    pub fn start_node(&mut self, number: u8) -> Host {
+        let mut host = self.host(&format!("{number}/data"));
+        host.name = format!("node{number}");
+        set_address(&mut host, &format!("10.77.0.{number}"));
+        host.install(Tool::Restic);
+        self.start(&mut host);
+        host
+    }
+
+    pub fn await_https(&self, host: &Host, name: &str, ca: &str, page: &str) {
+        let line = format!(
+            "--cacert {ca} --resolve {name}:443:{} https://{name}",
+            host.address
+        );
+        await_output(self.curl(host, &line), page);
     }
 
     /// Runs in the sample's directory and verifies certificates by its clock.

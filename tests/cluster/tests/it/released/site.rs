@@ -2,7 +2,7 @@
 
 use super::BUILD_2EDC93C9;
 use super::commands::{await_exec, await_output, command, shoal, sorted_lines};
-use super::sample::{Sample, set_address};
+use super::sample::Sample;
 use crate::across_nodes::{LIMIT, has, ok};
 use crate::scheduled_backups::refused;
 use shoal_api_types::backup::SnapshotSummary;
@@ -17,21 +17,12 @@ const VOLUMES: [&str; 3] = [
     "site_files.1.anonymous-fd1bd2f8",
 ];
 
-fn start_node(sample: &mut Sample, number: u8) -> Host {
-    let mut host = sample.host(&format!("{number}/data"));
-    host.name = format!("node{number}");
-    set_address(&mut host, &format!("10.77.0.{number}"));
-    host.install(Tool::Restic);
-    sample.start(&mut host);
-    host
-}
-
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_cluster_of_2edc93c9_opens_and_continues_its_backups() {
     let mut sample = Sample::unpack_locked(BUILD_2EDC93C9);
     // The worker starts first, or the manager might replace its tasks.
-    let [worker, manager] = [2, 1].map(|number| start_node(&mut sample, number));
+    let [worker, manager] = [2, 1].map(|number| sample.start_node(number));
     await_exec(&manager, "site_db.1", READ_ROWS, "early late copied 70");
     shoal(
         &manager,
@@ -88,7 +79,7 @@ fn the_cluster_of_2edc93c9_opens_and_continues_its_backups() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_standby_of_2edc93c9_is_promoted_without_its_owner() {
     let mut sample = Sample::unpack_locked(BUILD_2EDC93C9);
-    let manager = start_node(&mut sample, 1);
+    let manager = sample.start_node(1);
     await_output(
         command(&manager, "node inspect -f {{.Status.State}} node1 node2"),
         "ready down",
@@ -144,7 +135,7 @@ fn check_stack(sample: &Sample, host: &Host) {
         await_exec(host, replica, "echo runs", "runs");
     }
     await_site(sample, host, "second", "two");
-    await_https(sample, host, "own.example", "own.crt", "own");
+    sample.await_https(host, "own.example", "own.crt", "own");
     assert_eq!(shoal(host, "ingress ca"), sample.read("root.pem"));
     assert_eq!(shoal(host, "notify ls -q"), "team");
     assert_eq!(ok(host, "service ps -q -f desired-state=running site_halted"), "");
@@ -154,15 +145,7 @@ fn await_site(sample: &Sample, host: &Host, page: &str, setting: &str) {
     for replica in ["site_web.1", "site_web.2"] {
         await_exec(host, replica, "cat /conf/setting", setting);
     }
-    await_https(sample, host, "site.internal", "root.pem", page);
-}
-
-fn await_https(sample: &Sample, host: &Host, name: &str, ca: &str, page: &str) {
-    let line = format!(
-        "--cacert {ca} --resolve {name}:443:{} https://{name}",
-        host.address
-    );
-    await_output(sample.curl(host, &line), page);
+    sample.await_https(host, "site.internal", "root.pem", page);
 }
 
 /// The API shows a lease only once it has expired.
