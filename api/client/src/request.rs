@@ -5,7 +5,8 @@ use crate::error::{Error, Result};
 use crate::link::{Brief, Link};
 use crate::target::Target;
 use bytes::Bytes;
-use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
+use futures_util::future::BoxFuture;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -203,18 +204,19 @@ impl Client {
         body: Body,
         headers: HeaderMap,
     ) -> Result<T> {
+        Ok(serde_json::from_slice(
+            &self.fetch(method, path, body, headers).await?,
+        )?)
+    }
+
+    async fn fetch(&self, method: Method, path: &str, body: Body, headers: HeaderMap) -> Result<Bytes> {
         let response = self.call(method, path, body, headers, Some(Brief)).await?;
-        let bytes = response.into_body().collect().await?.to_bytes();
-        Ok(serde_json::from_slice(&bytes)?)
+        Ok(response.into_body().collect().await?.to_bytes())
     }
 
     /// A call whose answer does not matter beyond success. 304 is success: it was so already.
     pub async fn plain(&self, method: Method, path: &str, body: Body) -> Result<()> {
-        let response = self
-            .call(method, path, body, HeaderMap::new(), Some(Brief))
-            .await?;
-        response.into_body().collect().await?;
-        Ok(())
+        self.fetch(method, path, body, HeaderMap::new()).await.map(drop)
     }
 
     /// A call whose answer is a stream of bytes, and the answer's headers.
@@ -294,43 +296,45 @@ impl Client {
         }
     }
 
-    pub(crate) async fn send(
-        &self,
+    /// Boxed, so that the future of every call stays small, and the HTTP client is compiled once.
+    pub(crate) fn send<'a>(
+        &'a self,
         method: Method,
-        path: &str,
+        path: &'a str,
         body: Body,
         headers: HeaderMap,
         brief: Option<Brief>,
-    ) -> Result<Response<Incoming>> {
-        let mut request = Request::builder().method(method).uri(path);
-        if let Some(brief) = brief {
-            request = request.extension(brief);
-        }
-        if let Some(all) = request.headers_mut() {
-            all.extend(self.headers.clone());
-            all.extend(headers);
-        }
-        let full = |bytes: Vec<u8>| Full::from(bytes).map_err(|never| match never {}).boxed();
-        let (kind, body): (_, Payload) = match body {
-            Body::Empty => (None, full(Vec::new())),
-            Body::Json(bytes) => (Some("application/json"), full(bytes)),
-            Body::Tar(reader) => {
-                let frames = ReaderStream::with_capacity(reader, 256 << 10).map_ok(Frame::data);
-                (Some("application/x-tar"), BodyExt::boxed(StreamBody::new(frames)))
+    ) -> BoxFuture<'a, Result<Response<Incoming>>> {
+        Box::pin(async move {
+            let mut request = Request::builder().method(method).uri(path);
+            if let Some(brief) = brief {
+                request = request.extension(brief);
             }
-        };
-        if let (Some(kind), Some(all)) = (kind, request.headers_mut()) {
-            all.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-        }
-        let request = request.body(body)?;
-        match &self.link {
-            // Boxed, so that the future of every call stays small.
-            Some(link) => link.send(&self.connector, &self.headers, request).boxed().await,
-            None => Ok(handshake(self.connector.open().await?)
-                .await?
-                .send_request(request)
-                .await?),
-        }
+            if let Some(all) = request.headers_mut() {
+                all.extend(self.headers.clone());
+                all.extend(headers);
+            }
+            let full = |bytes: Vec<u8>| Full::from(bytes).map_err(|never| match never {}).boxed();
+            let (kind, body): (_, Payload) = match body {
+                Body::Empty => (None, full(Vec::new())),
+                Body::Json(bytes) => (Some("application/json"), full(bytes)),
+                Body::Tar(reader) => {
+                    let frames = ReaderStream::with_capacity(reader, 256 << 10).map_ok(Frame::data);
+                    (Some("application/x-tar"), BodyExt::boxed(StreamBody::new(frames)))
+                }
+            };
+            if let (Some(kind), Some(all)) = (kind, request.headers_mut()) {
+                all.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+            }
+            let request = request.body(body)?;
+            match &self.link {
+                Some(link) => link.send(&self.connector, &self.headers, request).await,
+                None => Ok(handshake(self.connector.open().await?)
+                    .await?
+                    .send_request(request)
+                    .await?),
+            }
+        })
     }
 
     pub(crate) async fn refused(response: Response<Incoming>) -> Error {

@@ -115,7 +115,7 @@ pub(crate) async fn relay(
     });
     origin.exchange.take_over();
     let (node, origin) = (hyper::upgrade::on(&mut response), origin.clone());
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         if let (Ok(client), Ok(node)) = tokio::join!(client, node) {
             pump(TokioIo::new(client), &origin, TokioIo::new(node), relayed).await;
         }

@@ -81,7 +81,7 @@ impl Takeover {
     {
         self.origin.exchange.take_over();
         let upgrade = self.upgrade;
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             match upgrade.await {
                 Ok(connection) => serve(TokioIo::new(connection)).await,
                 Err(reason) => {

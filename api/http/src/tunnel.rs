@@ -43,7 +43,7 @@ pub async fn serve_as(io: Box<dyn Duplex>, router: Router, caller: Caller) {
     };
     // As on a socket, a handler runs to its end even if its client has gone.
     let no_shutdown = CancellationToken::new();
-    tokio::spawn(serve_connection(
+    shoal_node_spawn::spawn(serve_connection(
         near,
         router,
         client,

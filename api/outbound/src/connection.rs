@@ -22,6 +22,9 @@ use crate::{Body, Error, Proxy, ProxyKind, Result, host, port};
 /// For the name lookup, the connection, a proxy's tunnel and the TLS handshake together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A boxed future is compiled here, and that of an `async fn` in each crate that awaits it.
+type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
@@ -51,32 +54,38 @@ impl Connection {
     }
 
     /// Connects to the host of `uri`, with TLS if `tls` is given.
-    pub async fn open(uri: &Uri, tls: Option<Tls>, proxy: Option<&Proxy>) -> Result<Connection> {
-        let address = || format!("{}:{}", uri.host().unwrap_or_default(), port(uri));
-        let unreachable = |source| Error::Connect {
-            address: address(),
-            source,
-        };
-        let open = async {
-            let mut connection = match proxy {
-                None => Connection::over(tcp(uri).await.map_err(unreachable)?),
-                Some(proxy) => through(proxy, uri).await.map_err(|source| Error::Proxy {
-                    proxy: proxy.shown.clone(),
-                    source,
-                })?,
+    pub fn open<'a>(
+        uri: &'a Uri,
+        tls: Option<Tls>,
+        proxy: Option<&'a Proxy>,
+    ) -> BoxFuture<'a, Result<Connection>> {
+        Box::pin(async move {
+            let address = || format!("{}:{}", uri.host().unwrap_or_default(), port(uri));
+            let unreachable = |source| Error::Connect {
+                address: address(),
+                source,
             };
-            if let Some(Tls { config, name }) = tls {
-                let secured =
-                    handshake(connection.stream, name.as_deref().unwrap_or(host(uri)), config).await;
-                connection.stream = secured.map_err(|source| Error::Handshake {
-                    address: address(),
-                    source,
-                })?;
-            }
-            Ok(connection)
-        };
-        let opened = tokio::time::timeout(CONNECT_TIMEOUT, open).await;
-        opened.unwrap_or_else(|_| Err(unreachable(io::ErrorKind::TimedOut.into())))
+            let open = async {
+                let mut connection = match proxy {
+                    None => Connection::over(tcp(uri).await.map_err(unreachable)?),
+                    Some(proxy) => through(proxy, uri).await.map_err(|source| Error::Proxy {
+                        proxy: proxy.shown.clone(),
+                        source,
+                    })?,
+                };
+                if let Some(Tls { config, name }) = tls {
+                    let secured =
+                        handshake(connection.stream, name.as_deref().unwrap_or(host(uri)), config).await;
+                    connection.stream = secured.map_err(|source| Error::Handshake {
+                        address: address(),
+                        source,
+                    })?;
+                }
+                Ok(connection)
+            };
+            let opened = tokio::time::timeout(CONNECT_TIMEOUT, open).await;
+            opened.unwrap_or_else(|_| Err(unreachable(io::ErrorKind::TimedOut.into())))
+        })
     }
 
     /// Sends a request whose body is in memory.
@@ -85,7 +94,11 @@ impl Connection {
         request: http::request::Builder,
         body: impl Into<Bytes>,
     ) -> Result<Response<Body>> {
-        self.send_stream(request.body(Full::new(body.into()))?).await
+        self.send_full(request.body(Full::new(body.into()))?).await
+    }
+
+    fn send_full(self, request: Request<Full<Bytes>>) -> BoxFuture<'static, Result<Response<Body>>> {
+        Box::pin(self.send_stream(request))
     }
 
     /// Sends a request and returns the head of the response. An absolute URL sets `Host`. Upgrades work.

@@ -57,7 +57,7 @@ async fn get(uri: &Uri) -> Result<Response<Body>> {
     });
     let request = Request::get(uri).header("user-agent", concat!("shoal/", env!("CARGO_PKG_VERSION")));
     let connection = Connection::open(uri, tls, proxies.of(uri)).await?;
-    Ok(connection.send_stream(request.body(String::new())?).await?)
+    Ok(connection.send(request, "").await?)
 }
 
 fn is_secure(uri: &Uri) -> bool {

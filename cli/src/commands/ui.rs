@@ -170,7 +170,7 @@ async fn accept(client: &Client, listener: TcpListener) -> anyhow::Error {
         };
         if let Ok(permit) = permits.clone().try_acquire_owned() {
             let client = client.clone();
-            tokio::spawn(async move {
+            shoal_node_spawn::spawn(async move {
                 // The page reports a connection that has failed, and opens a new one.
                 let _ = splice(&client, browser).await;
                 drop(permit);

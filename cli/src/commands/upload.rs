@@ -8,6 +8,7 @@ use shoal_api_client::Body;
 use shoal_cli_platform::file::attributes;
 use shoal_cli_platform::path::with_slashes;
 use shoal_node_core_delta::{LIST_BYTES_MAX, count_new_bytes, encode_upload};
+use shoal_node_spawn::BlockingTask;
 use std::collections::HashMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufWriter, Read, Write};
@@ -18,7 +19,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::ScopedJoinHandle;
 use tar::{Builder, EntryType, Header};
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
 use tokio_util::io::StreamReader;
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -26,7 +26,7 @@ const CHUNKS_MAX: usize = 4;
 
 /// The thread that packs a body.
 pub struct Upload {
-    packing: JoinHandle<Result<()>>,
+    packing: BlockingTask<Result<()>>,
     sent: Arc<AtomicU64>,
 }
 
@@ -58,7 +58,7 @@ impl Upload {
             chunks: chunks.clone(),
             sent: sent.clone(),
         };
-        let packing = tokio::task::spawn_blocking(move || {
+        let packing = shoal_node_spawn::spawn_blocking(move || {
             let Err(error) = write(BufWriter::with_capacity(CHUNK_BYTES, out)) else {
                 return Ok(());
             };

@@ -174,7 +174,7 @@ async fn serve_with(
     .await;
     let membership = swarm.clone();
     engine.volumes.keep_while(move || membership.is_detached());
-    tokio::spawn(limit_wait_for_names(engine.overlays.clone()));
+    shoal_node_spawn::spawn(limit_wait_for_names(engine.overlays.clone()));
     let warnings = Warnings::default();
     let mut backends = backends(
         &engine,
@@ -248,13 +248,13 @@ async fn serve_with(
     serving.spawn(users.serve(users_address, api.clone(), listen::serving_until(&shutdown)));
     tracing::info!(id = engine.id(), "API listening on {:?}", sockets.list);
 
-    tokio::spawn(crate::memory::keep_trimming());
-    tokio::spawn(swarm.clone().keep_resuming());
+    shoal_node_spawn::spawn(crate::memory::keep_trimming());
+    shoal_node_spawn::spawn(swarm.clone().keep_resuming());
     let restores = backups.clone().keep_restoring();
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(restores));
+    shoal_node_spawn::spawn(shutdown.clone().run_until_cancelled_owned(restores));
     let notifier = shoal_node_problems::notify(problems);
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(notifier));
-    tokio::spawn(
+    shoal_node_spawn::spawn(shutdown.clone().run_until_cancelled_owned(notifier));
+    shoal_node_spawn::spawn(
         shutdown
             .clone()
             .run_until_cancelled_owned(backups.keep_scheduling()),
@@ -263,7 +263,7 @@ async fn serve_with(
     let (signals, host_stops) = handle_signals(signals, loaded, &engine, &authorization, cri).await;
     systemd_notify::notify(systemd_notify::STOPPING);
     let done = CancellationToken::new();
-    tokio::spawn(signals.impatient(done.clone()));
+    shoal_node_spawn::spawn(signals.impatient(done.clone()));
     tracing::info!("shutting down");
     shutdown.cancel();
     match host_stops {
@@ -298,7 +298,7 @@ async fn serve_with(
 /// A running agent applies the cluster's saved names at once. A locked manager has no agent.
 async fn limit_wait_for_names(overlays: shoal_node_engine::OverlayNetworks) {
     tokio::time::sleep(SAVED_NAMES_TIMEOUT).await;
-    tokio::task::spawn_blocking(move || overlays.stop_waiting_for_names());
+    shoal_node_spawn::spawn_blocking(move || overlays.stop_waiting_for_names());
 }
 
 fn audit_log(config: &Config) -> Result<Option<Arc<dyn Audit>>> {

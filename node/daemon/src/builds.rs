@@ -29,7 +29,7 @@ pub async fn open(engine: &Engine, daemon: &Daemon, peers: Arc<dyn Peers>) -> Re
     let builder = Builder::open(config, images, engine.images.trust().clone(), runner, peers).await;
     let builder = builder.context("could not open the builder")?;
     let (collector, mut removals) = (builder.clone(), engine.images.removals());
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         while removals.changed().await.is_ok() {
             collector.collect_soon();
         }

@@ -30,7 +30,7 @@ impl host::Http for TunnelledApi {
             node_id,
             ..Peer::default()
         };
-        tokio::spawn(serve_duplex(connection, self.api.clone(), peer));
+        shoal_node_spawn::spawn(serve_duplex(connection, self.api.clone(), peer));
     }
 
     fn serve_engine(&self, connection: Pipe, caller: host::Caller) {
@@ -44,7 +44,7 @@ impl host::Http for TunnelledApi {
             access,
             closed: connection.closed(),
         };
-        tokio::spawn(serve_duplex(Box::new(connection), self.api.clone(), peer));
+        shoal_node_spawn::spawn(serve_duplex(Box::new(connection), self.api.clone(), peer));
     }
 
     fn serve_as(&self, connection: Box<dyn Duplex>, author: Identity) {
@@ -52,7 +52,7 @@ impl host::Http for TunnelledApi {
             identity: author,
             revoked: Default::default(),
         };
-        tokio::spawn(serve_as(
+        shoal_node_spawn::spawn(serve_as(
             connection,
             self.api.clone().without_authorizer(),
             caller,

@@ -27,7 +27,7 @@ pub async fn keep_trimming() {
     loop {
         tokio::time::sleep(TRIM_INTERVAL).await;
         // SAFETY: takes a number.
-        let _ = tokio::task::spawn_blocking(|| unsafe { libc::malloc_trim(0) }).await;
+        let _ = shoal_node_spawn::spawn_blocking(|| unsafe { libc::malloc_trim(0) }).await;
     }
 }
 

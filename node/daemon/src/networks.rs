@@ -295,7 +295,7 @@ impl Networks for AllNetworks {
 
     async fn examine(&self) -> Result<Vec<String>> {
         let overlays = self.overlays.clone();
-        let done = tokio::task::spawn_blocking(move || overlays.compare()).await;
+        let done = shoal_node_spawn::spawn_blocking(move || overlays.compare()).await;
         done.map_err(|e| Error::system(e.to_string()))?
     }
 

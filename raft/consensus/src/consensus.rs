@@ -75,7 +75,7 @@ impl Consensus {
         let runtime = tokio::runtime::Handle::current();
         // Opening the log and reading a snapshot back block on the disk; and the compiler cannot tell that openraft's
         // own start is `Send`, which a thread that blocks on it need not know.
-        let starting = tokio::task::spawn_blocking(move || {
+        let starting = shoal_node_spawn::spawn_blocking(move || {
             let opened = rocks::open::<TokioRuntime>(options)?;
             let (closed, health, snapshots) = (opened.closed, opened.health, Arc::new(opened.snapshots));
             let ask = Arc::new(peers.clone());
@@ -91,7 +91,7 @@ impl Consensus {
         let (node, closed, health) = starting.await.map_err(|e| StartError::Raft(e.to_string()))??;
         reverts.attach(node.raft.metrics());
         let mut metrics = node.raft.server_metrics();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             while metrics.changed().await.is_ok() {}
             drop(runs);
         });

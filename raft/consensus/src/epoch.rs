@@ -87,7 +87,7 @@ async fn offline<T: Send + 'static>(
     work: impl AsyncFnOnce(RocksLog<TokioRuntime>, Machine<TokioRuntime>) -> io::Result<T> + Send + 'static,
 ) -> Result<T, StartError> {
     let runtime = tokio::runtime::Handle::current();
-    let done = tokio::task::spawn_blocking(move || {
+    let done = shoal_node_spawn::spawn_blocking(move || {
         let opened = rocks::open::<TokioRuntime>(config.log())?;
         let machine = Machine::open(Arc::new(opened.snapshots)).map_err(StartError::Snapshot)?;
         let done = runtime.block_on(work(opened.log, machine));

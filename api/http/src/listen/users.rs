@@ -63,7 +63,7 @@ pub(super) fn admit(
     let (revoked, closed) = (caller.revoked.clone(), CancellationToken::new());
     client.caller = Some(caller);
     client.guard = Some(closed.clone().drop_guard());
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         if closed.run_until_cancelled(revoked.cancelled()).await.is_some() {
             // Fails only if the client has disconnected.
             let _ = rustix::net::shutdown(&*socket, Shutdown::Both);

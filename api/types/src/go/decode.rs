@@ -8,6 +8,7 @@ use serde::de::{
     Unexpected, Visitor,
 };
 use serde_json::{Error, Map, Number, Value};
+use std::borrow::Cow;
 use std::fmt;
 
 /// A JSON value with its members in the order in which they came, those given twice included.
@@ -84,19 +85,33 @@ impl Json {
     }
 }
 
+/// One type for the members of maps and structs, because each type's `visit_map` is compiled for each kind of input.
+type Members = Vec<(Cow<'static, str>, Json)>;
+
+fn visit_members<'de, V: Visitor<'de>>(members: Members, visitor: V) -> Result<V::Value, Error> {
+    visitor.visit_map(MapDeserializer::new(members.into_iter()))
+}
+
+fn all_members(given: Vec<(String, Json)>) -> Members {
+    given
+        .into_iter()
+        .map(|(key, member)| (key.into(), member))
+        .collect()
+}
+
 /// The members that a struct has, each once and under its own name; others are ignored. A field with exactly the name given
 /// is preferred to one that differs in letter case.
-fn members_of(fields: &'static [&'static str], given: Vec<(String, Json)>) -> Vec<(&'static str, Json)> {
-    let mut found: Vec<(&'static str, Json)> = Vec::with_capacity(given.len().min(fields.len()));
+fn members_of(fields: &'static [&'static str], given: Vec<(String, Json)>) -> Members {
+    let mut found: Members = Vec::with_capacity(given.len().min(fields.len()));
     for (key, member) in given {
         let exact = fields.iter().find(|field| **field == key);
         let Some(field) = exact.or_else(|| fields.iter().find(|field| field.eq_ignore_ascii_case(&key)))
         else {
             continue;
         };
-        match found.iter_mut().find(|(name, _)| name == field) {
+        match found.iter_mut().find(|(name, _)| name == *field) {
             Some((_, before)) => *before = std::mem::replace(before, Json::Null).then(member),
-            None => found.push((field, member)),
+            None => found.push((Cow::Borrowed(*field), member)),
         }
     }
     found.retain(|(_, member)| *member != Json::Null);
@@ -189,7 +204,7 @@ impl<'de> Deserializer<'de> for Json {
             Json::Number(number) => number.deserialize_any(visitor),
             Json::Text(text) => visitor.visit_string(text),
             Json::List(items) => visitor.visit_seq(SeqDeserializer::new(items.into_iter())),
-            Json::Object(members) => visitor.visit_map(MapDeserializer::new(members.into_iter())),
+            Json::Object(members) => visit_members(all_members(members), visitor),
         }
     }
 
@@ -200,13 +215,13 @@ impl<'de> Deserializer<'de> for Json {
         visitor: V,
     ) -> Result<V::Value, Error> {
         match self {
-            Json::Null => visitor.visit_map(MapDeserializer::new(std::iter::empty::<(&str, Json)>())),
-            Json::Object(given) => {
-                visitor.visit_map(MapDeserializer::new(members_of(fields, given).into_iter()))
-            }
+            Json::Null => visit_members(Vec::new(), visitor),
+            Json::Object(given) => visit_members(members_of(fields, given), visitor),
             // A derived visitor would take the items for the members in their order.
             Json::List(_) => Err(Error::invalid_type(Unexpected::Seq, &visitor)),
-            other => other.deserialize_any(visitor),
+            Json::Bool(value) => visitor.visit_bool(value),
+            Json::Number(number) => number.deserialize_any(visitor),
+            Json::Text(text) => visitor.visit_string(text),
         }
     }
 
@@ -252,8 +267,8 @@ impl<'de> Deserializer<'de> for Json {
         deserialize_f64: visit_f64(0.0);
         deserialize_str: visit_str("");
         deserialize_string: visit_str("");
-        deserialize_seq: visit_seq(SeqDeserializer::new(std::iter::empty::<Json>()));
-        deserialize_map: visit_map(MapDeserializer::new(std::iter::empty::<(&str, Json)>()));
+        deserialize_seq: visit_seq(SeqDeserializer::new(Vec::<Json>::new().into_iter()));
+        deserialize_map: visit_map(MapDeserializer::new(Members::new().into_iter()));
     }
 
     serde::forward_to_deserialize_any! {

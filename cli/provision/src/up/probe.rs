@@ -75,9 +75,9 @@ async fn listen(id: &'static str, tcp: u16, udp: &[u16]) -> Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, tcp))
         .await
         .with_context(|| format!("could not listen on port {tcp}/tcp"))?;
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            tokio::spawn(async move {
+            shoal_node_spawn::spawn(async move {
                 let mut probe = Vec::new();
                 let _ = timeout(
                     CONNECT_TIMEOUT,
@@ -92,7 +92,7 @@ async fn listen(id: &'static str, tcp: u16, udp: &[u16]) -> Result<()> {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))
             .await
             .with_context(|| format!("could not listen on port {port}/udp"))?;
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let mut probe = [0; PROBE_BYTES_MAX];
             while let Ok((length, _)) = socket.recv_from(&mut probe).await {
                 print(&probe[..length]);

@@ -42,10 +42,10 @@ async fn attach(s: &Session, m: &ArgMatches) -> Result<u8> {
     let end = super::run::begin_wait(&s.client, id, "").await?;
     let stream = super::run::open_streams(&s.client, id, Streams::outputs_and(stdin), keys).await?;
     if on(m, "sig-proxy") {
-        tokio::spawn(super::run::forward_signals(s.client.clone(), id.to_owned()));
+        shoal_node_spawn::spawn(super::run::forward_signals(s.client.clone(), id.to_owned()));
     }
     if tty {
-        tokio::spawn(super::run::follow_size(
+        shoal_node_spawn::spawn(super::run::follow_size(
             s.client.clone(),
             format!("/containers/{id}"),
         ));

@@ -77,7 +77,7 @@ pub async fn start_attached(s: &Session, id: &str, stdin: bool, tty: bool) -> Re
         .await?;
     let raw = if tty && stdin { Raw::enter() } else { None };
     if tty {
-        tokio::spawn(super::run::follow_size(s.client.clone(), format!("/exec/{id}")));
+        shoal_node_spawn::spawn(super::run::follow_size(s.client.clone(), format!("/exec/{id}")));
     }
     let result = join(stream, stdin, tty).await;
     drop(raw);

@@ -270,8 +270,9 @@ async fn attached(client: &Client, session: Foreground<'_>) -> Result<u8> {
         return Err(Exit(start_code(&text), format!("shoal: {text}")).into());
     }
     let raw = if tty { Raw::enter() } else { None };
-    let signals = sig_proxy.then(|| tokio::spawn(forward_signals(client.clone(), id.to_owned())));
-    let resizes = tty.then(|| tokio::spawn(follow_size(client.clone(), format!("/containers/{id}"))));
+    let signals = sig_proxy.then(|| shoal_node_spawn::spawn(forward_signals(client.clone(), id.to_owned())));
+    let resizes =
+        tty.then(|| shoal_node_spawn::spawn(follow_size(client.clone(), format!("/containers/{id}"))));
     let status = match join(stream, stdin, tty).await {
         Ok(()) if tty && stdin && runs_on(client, id).await => Ok(0),
         Ok(()) => exit_status(end).await,

@@ -61,7 +61,7 @@ pub async fn choose(s: &Session, m: &ArgMatches, stack: &str) -> Result<Chosen> 
             "nothing was removed: pass --yes to delete these volumes without a terminal"
         );
         let question = format!("Remove stack {stack}, and delete the data in these volumes for good?");
-        let answer = tokio::task::spawn_blocking(move || confirm(&question)).await??;
+        let answer = shoal_node_spawn::spawn_blocking(move || confirm(&question)).await??;
         ensure!(answer, "cancelled: nothing was removed");
     }
     Ok(Chosen { volumes, standbys })

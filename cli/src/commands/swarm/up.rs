@@ -105,7 +105,7 @@ async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
         println!("Context: {} ({})", context.name, context.host);
         if plan.changes_hosts() && !on(m, "yes") && !on(m, "dry-run") {
             // On a thread, so that Ctrl-C ends the question.
-            tokio::task::spawn_blocking(|| confirm_if_interactive("Continue?"))
+            shoal_node_spawn::spawn_blocking(|| confirm_if_interactive("Continue?"))
                 .await?
                 .map_err(|_| anyhow!("cancelled"))?;
         }

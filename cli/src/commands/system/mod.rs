@@ -42,7 +42,7 @@ pub fn leaves() -> Vec<Leaf> {
 async fn dial_stdio(s: &Session) -> Result<u8> {
     let stream = s.client.dial().await?;
     let (mut read, mut write) = tokio::io::split(stream);
-    let up = tokio::spawn(async move {
+    let up = shoal_node_spawn::spawn(async move {
         let _ = tokio::io::copy(&mut tokio::io::stdin(), &mut write).await;
         let _ = tokio::io::AsyncWriteExt::shutdown(&mut write).await;
     });

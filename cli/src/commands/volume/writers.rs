@@ -49,7 +49,7 @@ pub async fn stopped(
     };
     eprintln!("stopping {names}");
     // If the connection ends early, the volume's node fails the backup as soon as a writer starts.
-    let connection = tokio::spawn(heartbeats.take_while(|line| ready(line.is_ok())).count());
+    let connection = shoal_node_spawn::spawn(heartbeats.take_while(|line| ready(line.is_ok())).count());
     let mut result = interruptible(work).await;
     connection.abort();
     for (service, _) in &writers {

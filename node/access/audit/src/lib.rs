@@ -90,7 +90,7 @@ impl Audit for AuditLog {
     async fn read(&self, query: ReadAudit) -> Result<Vec<AuditRecord>> {
         let permit = self.reader.clone().acquire_owned().await;
         let dir = self.dir.clone();
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = shoal_node_spawn::spawn_blocking(move || {
             let _permit = permit;
             let mut records = newest(&dir, CHANGES, &query)?;
             records.extend(newest(&dir, ACCESS, &query)?);

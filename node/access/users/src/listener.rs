@@ -192,7 +192,7 @@ impl UserListener {
             *running.gate.tls.write() = issued.tls()?;
         }
         let (copy, path) = (issued.clone(), self.certificate_file.clone());
-        let saved = tokio::task::spawn_blocking(move || copy.save(&path)).await;
+        let saved = shoal_node_spawn::spawn_blocking(move || copy.save(&path)).await;
         // On a full disk users must still get in, to free space.
         if let Ok(Err(error)) = saved {
             tracing::warn!(%error, path = %self.certificate_file.display(), "could not save the server certificate");
@@ -217,7 +217,7 @@ impl UserListener {
             shutdown: stop.clone(),
             ..self.serving.clone()
         };
-        let task = tokio::spawn(serve(listener, self.router.clone(), serving));
+        let task = shoal_node_spawn::spawn(serve(listener, self.router.clone(), serving));
         self.running = Some(Running { gate, stop, task });
         tracing::info!(%address, "listening for connections from API users");
         Ok(())

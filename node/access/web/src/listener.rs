@@ -48,7 +48,7 @@ pub(crate) async fn serve(server: Arc<Server>, listener: TcpListener, certificat
             entrance: Entrance::Public,
             address: address.to_string(),
         };
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             serve_socket(socket, tls, visitor).await;
             drop(permit);
         });

@@ -61,10 +61,10 @@ pub(crate) async fn send(visitor: &Visitor, session: &Session, request: Request)
     let api = visitor.server.api.get();
     let api = api.ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "the daemon is starting"))?;
     let (near, far) = tokio::io::duplex(BUFFER_BYTES);
-    tokio::spawn(api(Box::new(far), session.caller(&visitor.address)));
+    shoal_node_spawn::spawn(api(Box::new(far), session.caller(&visitor.address)));
     let response = async {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(near)).await?;
-        tokio::spawn(connection.with_upgrades());
+        shoal_node_spawn::spawn(connection.with_upgrades());
         sender.send_request(request).await
     };
     match response.await {

@@ -61,7 +61,7 @@ impl Web {
 
     /// Serves browsers at the public address until the shutdown; over TLS if there is a `certificate`.
     pub fn listen(&self, listener: TcpListener, certificate: Option<Certificate>) {
-        tokio::spawn(listener::serve(self.0.clone(), listener, certificate));
+        shoal_node_spawn::spawn(listener::serve(self.0.clone(), listener, certificate));
     }
 }
 

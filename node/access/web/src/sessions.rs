@@ -140,7 +140,7 @@ impl Sessions {
         if let Some(evicted) = evicted {
             evicted.ended.cancel();
         }
-        tokio::spawn(session.clone().expire(self.lifetimes));
+        shoal_node_spawn::spawn(session.clone().expire(self.lifetimes));
         Ok((token, session))
     }
 

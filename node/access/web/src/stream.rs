@@ -63,7 +63,7 @@ impl Stream {
     pub fn open(open: Open, visitor: Visitor, session: Arc<Session>, output: Output) -> Self {
         let (input, mut inputs) = mpsc::channel(1);
         let accepts_input = open.upgrade;
-        let task = tokio::spawn(async move {
+        let task = shoal_node_spawn::spawn(async move {
             let result = run(open, &visitor, &session, &mut inputs, &output).await;
             output.close(result).await;
         });

@@ -35,7 +35,7 @@ pub(crate) fn no_point(error: points::Error) -> JobError {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    tokio::task::spawn_blocking(work)
+    shoal_node_spawn::spawn_blocking(work)
         .await
         .map_err(named(FailureKind::Other))?
 }

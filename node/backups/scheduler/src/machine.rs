@@ -76,7 +76,7 @@ impl Scheduler {
             return Ok(());
         }
         if let Some(copied) = pending.take() {
-            let _ = tokio::task::spawn_blocking(move || save(&copied.path, &copied.present)).await;
+            let _ = shoal_node_spawn::spawn_blocking(move || save(&copied.path, &copied.present)).await;
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ impl Progress {
         work: impl FnOnce(Self) -> F,
     ) -> Messages {
         let (sender, mut receiver) = mpsc::channel(QUEUED_MAX);
-        let task = tokio::spawn(work(Self(Some(sender))));
+        let task = shoal_node_spawn::spawn(work(Self(Some(sender))));
         let result = async { task.await.map_err(Error::internal)?.map(JsonMessage::status) };
         Box::pin(
             stream::poll_fn(move |cx| receiver.poll_recv(cx))

@@ -15,7 +15,7 @@ const UNTRUSTED: &str = "the trust policy does not count recovered images as loc
 
 /// Continues without its client.
 pub(crate) async fn recover(scheduler: &Scheduler, request: RecoverRequest) -> Result<Recovered> {
-    let work = tokio::spawn(run(scheduler.clone(), request));
+    let work = shoal_node_spawn::spawn(run(scheduler.clone(), request));
     work.await.map_err(Error::internal)?
 }
 

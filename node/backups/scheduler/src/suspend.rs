@@ -28,7 +28,7 @@ impl Scheduler {
         };
         control.hold_for_restore(&plan, &services).await?;
         let (sender, mut receiver) = mpsc::channel(1);
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             while sender.send(Ok(JsonMessage::status("suspended"))).await.is_ok() {
                 let _ = tokio::time::timeout(HEARTBEAT_INTERVAL, sender.closed()).await;
             }

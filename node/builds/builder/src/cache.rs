@@ -143,7 +143,7 @@ impl Cache {
         cache.hold_soon();
         if !orphans.is_empty() {
             let images = cache.images.clone();
-            tokio::spawn(async move {
+            shoal_node_spawn::spawn(async move {
                 if let Err(error) = images.let_go(&orphans).await {
                     tracing::warn!(%error, "could not release build cache layers");
                 }
@@ -258,7 +258,7 @@ impl Cache {
             }
         }
         let cache = self.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             tokio::time::sleep(GATHER).await;
             loop {
                 let next = {

@@ -22,7 +22,7 @@ impl FailedSteps {
 
     pub fn remove_later(&self, images: &Images, id: String) {
         let (images, runner) = (images.clone(), self.runner.clone());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             tokio::time::sleep(KEPT).await;
             remove(&images, &id, &runner.images_in_use()).await;
         });
@@ -36,7 +36,7 @@ impl FailedSteps {
             .map(|image| image.id)
             .collect();
         let (images, in_use) = (images.clone(), self.runner.images_in_use());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             for id in old {
                 remove(&images, &id, &in_use).await;
             }

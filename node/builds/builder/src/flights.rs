@@ -56,7 +56,7 @@ impl Flights {
             _wanted: cancel.drop_guard(),
         });
         running.insert(key.to_owned(), Arc::downgrade(&flight));
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let made = crate::catch_panic(work).await;
             // Nobody joins a step that is over.
             let _ = sender.send(Some(made));

@@ -73,7 +73,7 @@ pub use subrequests::Subrequest;
 
 /// Runs what may wait for the disk or the kernel away from the asynchronous threads.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    match tokio::task::spawn_blocking(work).await {
+    match shoal_node_spawn::spawn_blocking(work).await {
         Ok(result) => result,
         Err(error) => Err(Error::io("finish a blocking task", error)),
     }

@@ -169,12 +169,12 @@ impl Builder {
             return;
         }
         let builder = self.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             tokio::time::sleep(COLLECT_AFTER).await;
             builder.inner.is_collecting.store(false, Ordering::SeqCst);
             if space.max_mount > 0 {
                 let mounts = builder.inner.mounts.clone();
-                let _ = tokio::task::spawn_blocking(move || mounts.remove_larger(space.max_mount)).await;
+                let _ = shoal_node_spawn::spawn_blocking(move || mounts.remove_larger(space.max_mount)).await;
             }
             let options = PruneBuildCache {
                 reserved_space: signed(space.reserved),

@@ -30,10 +30,10 @@ impl ForwardedAgent {
         let listener = with_socket_label(label, || UnixListener::bind(&socket))
             .map_err(|e| Error::io("forward the ssh agent", e))?;
         let (client, id) = (client.clone(), id.to_owned());
-        let serving = tokio::spawn(async move {
+        let serving = shoal_node_spawn::spawn(async move {
             while let Ok((mut user, _)) = listener.accept().await {
                 let (client, id) = (client.clone(), id.clone());
-                tokio::spawn(async move {
+                shoal_node_spawn::spawn(async move {
                     match client.ssh(&id).await {
                         Ok(mut agent) => drop(tokio::io::copy_bidirectional(&mut user, &mut agent).await),
                         Err(error) => {

@@ -64,7 +64,7 @@ impl Content for Blobs {
                     let mut data = vec![0; (end - offset).min(PIECE) as usize];
                     file.read_exact_at(&mut data, offset).map(|()| data)
                 };
-                let data = tokio::task::spawn_blocking(read).await;
+                let data = shoal_node_spawn::spawn_blocking(read).await;
                 let data = data.map_err(std::io::Error::other).and_then(|data| data);
                 let data = data.map_err(|error| Status::internal(error.to_string()))?;
                 let next = offset + data.len() as u64;

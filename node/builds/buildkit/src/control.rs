@@ -85,7 +85,7 @@ impl Control for Controller {
     ) -> Result<Response<BoxStream<BytesMessage>>, Status> {
         let (offer, connection, answers) = session::tunnel(request);
         let shared = self.shared.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             if let Err(reason) = session::hold(&shared.sessions, offer, connection).await {
                 tracing::debug!(%reason, "refused a BuildKit session");
             }
@@ -170,7 +170,7 @@ impl Control for Controller {
             (false, true) => true,
             (false, false) => history.pin(&request.r#ref, request.pinned),
         };
-        match tokio::task::spawn_blocking(update).await {
+        match shoal_node_spawn::spawn_blocking(update).await {
             Ok(true) => Ok(Response::new(UpdateBuildHistoryResponse {})),
             _ => Err(Status::not_found(format!("no build {id} in the history"))),
         }
@@ -288,7 +288,7 @@ impl Drop for Opened {
         }
         let (shared, job) = (self.shared.clone(), self.job.clone());
         job.cancel.cancel();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             job.end_cancelled().await;
             remember(&shared, &job, &Err(cancelled()));
         });

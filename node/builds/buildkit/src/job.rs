@@ -82,7 +82,7 @@ impl Jobs {
     /// Forgets the job after a while.
     pub fn close(&self, job: &Job) {
         let (table, id) = (self.table.clone(), job.request.r#ref.clone());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             tokio::time::sleep(LINGER).await;
             table.remove(&id);
         });

@@ -137,7 +137,7 @@ impl Client for Text {
             std::fs::write(lease.root().join("Dockerfile"), text)?;
             Ok::<_, std::io::Error>(lease)
         };
-        let written = tokio::task::spawn_blocking(write)
+        let written = shoal_node_spawn::spawn_blocking(write)
             .await
             .map_err(std::io::Error::other);
         let lease = written.and_then(|written| written);

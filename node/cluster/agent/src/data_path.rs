@@ -78,7 +78,7 @@ pub(crate) fn respond(
         .into_iter()
         .filter_map(|(node, evidence)| Some((NodeId::from(node), Evidence::parse(&evidence)?)));
     let hosts: Vec<_> = hosts.collect();
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         let results = executor
             .probe_hosts(hosts, Duration::from_millis(timeout_ms.into()))
             .await;

@@ -34,7 +34,7 @@ impl Logs {
             .lock()
             .insert(start.subscription.clone(), stop.clone());
         let logs = self.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let subscription = start.subscription.clone();
             tokio::select! {
                 () = stop.cancelled() => {}
@@ -75,7 +75,7 @@ impl Logs {
             match self.shared.executor.logs(&task, options).await {
                 Ok(mut log) => {
                     let lines = lines.clone();
-                    tokio::spawn(async move {
+                    shoal_node_spawn::spawn(async move {
                         while let Some(line) = log.recv().await {
                             if lines.send((id.clone(), line)).await.is_err() {
                                 return;

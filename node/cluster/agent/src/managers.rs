@@ -135,7 +135,7 @@ impl Managers {
     async fn save(&self, on_cluster: &OnCluster) -> std::io::Result<()> {
         let (mut known, path) = (self.get(), self.path.clone());
         let text = serde_json::to_vec(&known)?;
-        let mut writing = tokio::task::spawn_blocking(move || file::replace(&path, &text, 0o600));
+        let mut writing = shoal_node_spawn::spawn_blocking(move || file::replace(&path, &text, 0o600));
         loop {
             let written = tokio::time::timeout(SAVE_WAIT, &mut writing).await;
             on_cluster(&known.cluster.cluster);

@@ -140,7 +140,7 @@ async fn install(
         files.lock_next(UnlockKey::parse(&answer.unlock_key)?);
     }
     let (files, saving) = (files.clone(), issued.clone());
-    let saved = tokio::task::spawn_blocking(move || files.save(&saving)).await?;
+    let saved = shoal_node_spawn::spawn_blocking(move || files.save(&saving)).await?;
     // A full disk must not cost a running node its identity. But a rotation ends when all nodes report the new issuer, and a new
     // manager may seal its log with a key from that file: both must survive a restart. And once the new certificate is used, the
     // one on the disk no longer renews, so that is put off for as long as possible.

@@ -77,7 +77,7 @@ impl Session {
     pub async fn keep(self) {
         let (descriptions, host) = watch::channel(NodeDescription::default());
         let describing = describe_host(self.shared.executor.clone(), descriptions);
-        let _describing = AbortOnDropHandle::new(tokio::spawn(describing));
+        let _describing = AbortOnDropHandle::new(shoal_node_spawn::spawn(describing));
         self.stop.run_until_cancelled(self.run(host)).await;
     }
 

@@ -55,7 +55,7 @@ impl StandbyLink {
     /// The node's certificate, key and root, for [`StandbyConnector::from_pems`] in another process.
     pub async fn read_pems(&self) -> io::Result<[String; 3]> {
         let files = self.files.clone();
-        let issued = tokio::task::spawn_blocking(move || files.load()).await?;
+        let issued = shoal_node_spawn::spawn_blocking(move || files.load()).await?;
         let issued = issued.map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
         Ok([issued.certificate_pem, issued.key_pem, issued.root_pem])
     }

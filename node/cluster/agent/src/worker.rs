@@ -404,7 +404,7 @@ impl Worker {
                 .collect()
         };
         let saved = self.saved.clone();
-        tokio::task::spawn_blocking(move || {
+        shoal_node_spawn::spawn_blocking(move || {
             saved.save(&tasks)?;
             if let Some(configs) = configs {
                 // On a full disk this must not prevent a restart, which needs only the tasks saved.

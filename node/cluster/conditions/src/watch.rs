@@ -37,7 +37,7 @@ impl Conditions {
             dirs: dirs.clone(),
             out,
         };
-        tokio::spawn(sampler.run(is_enabled));
+        shoal_node_spawn::spawn(sampler.run(is_enabled));
         Self { enabled, found, dirs }
     }
 
@@ -55,7 +55,7 @@ impl Conditions {
             return self.current();
         }
         let (dirs, mut detector) = (self.dirs.clone(), Detector::default());
-        let spaces = tokio::task::spawn_blocking(move || read_spaces(&dirs)).await;
+        let spaces = shoal_node_spawn::spawn_blocking(move || read_spaces(&dirs)).await;
         detector.sample_space(&spaces.unwrap_or_default());
         detector.conditions()
     }
@@ -136,7 +136,7 @@ impl Sampler {
         let before = self.out.send_replace(now.to_vec());
         let now = now.to_vec();
         // The log may be on the hung disk.
-        tokio::task::spawn_blocking(move || {
+        shoal_node_spawn::spawn_blocking(move || {
             for new in now.iter().filter(|new| !before.contains(new)) {
                 tracing::warn!(condition = new.kind.name(), "{}", new.message);
             }

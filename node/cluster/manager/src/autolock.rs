@@ -93,7 +93,7 @@ impl Autolock {
         let locks = held.is_none() && key.is_some();
         let (files, log_key_file) = (self.files.clone(), self.log_key_file.clone());
         let damaged_key_file = self.damaged_key_file.clone();
-        tokio::task::spawn_blocking(move || {
+        shoal_node_spawn::spawn_blocking(move || {
             let _alone = alone;
             if key.is_some() && damaged_key_file.exists() {
                 erase(&damaged_key_file)?;

@@ -70,17 +70,17 @@ impl Broker {
         let managers = self.ledger.managers();
         let mut answered = Vec::new();
         let here = self.subscribe_here(sessions, request.clone()).into_inner();
-        answered.push(tokio::spawn(relay(here, sink.clone())));
+        answered.push(shoal_node_spawn::spawn(relay(here, sink.clone())));
         for (_, addr) in managers.into_iter().filter(|(node, _)| *node != me) {
             let broker = self.clone();
             let request = request.clone();
             let sink = sink.clone();
-            answered.push(tokio::spawn(async move {
+            answered.push(shoal_node_spawn::spawn(async move {
                 broker.relay_from(&addr, request, sink).await
             }));
         }
         let wanted: BTreeSet<NodeId> = tasks.into_keys().collect();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let mut missing = wanted;
             for one in answered {
                 // A manager that failed has none of the nodes, as far as its follower can know.
@@ -161,7 +161,7 @@ impl Broker {
         }
         let broker = self.clone();
         let sessions = sessions.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             loop {
                 let all_ended = broker
                     .subscriptions

@@ -200,7 +200,7 @@ where
     T: Send + 'static,
     E: Into<SwarmError> + Send + 'static,
 {
-    match tokio::task::spawn_blocking(work).await {
+    match shoal_node_spawn::spawn_blocking(work).await {
         Ok(done) => done.map_err(Into::into),
         Err(error) => Err(Error::system(format!("could not write the swarm's files: {error}")).into()),
     }

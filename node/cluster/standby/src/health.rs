@@ -6,12 +6,12 @@ use crate::worker::Worker;
 use shoal_api_types::swarm::{StandbyProblem, StandbyProblemKind as Kind};
 use shoal_node_core_cluster::standby::rules;
 use shoal_node_os::file;
+use shoal_node_spawn::{BlockingTask, spawn_blocking};
 use shoal_node_volumes::VolumeTable;
 use shoal_raft_objects::standby::Point;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(3);
@@ -26,7 +26,7 @@ const FATAL_ERRNOS: [i32; 5] = [5, 6, 19, 30, 117];
 pub struct DiskProbe {
     path: PathBuf,
     /// Kept, so that a hung disk takes only one thread.
-    pending: Option<JoinHandle<io::Result<()>>>,
+    pending: Option<BlockingTask<io::Result<()>>>,
     fault: Option<String>,
     successes: u32,
 }

@@ -90,7 +90,7 @@ impl Node {
         work: impl FnOnce(&VolumeTable) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let volumes = self.config.volumes.clone();
-        tokio::task::spawn_blocking(move || work(&volumes))
+        shoal_node_spawn::spawn_blocking(move || work(&volumes))
             .await
             .map_err(Error::internal)?
     }

@@ -79,7 +79,7 @@ impl Supervisor {
     async fn resume(&mut self) -> io::Result<()> {
         let path = self.link.orders_file.clone();
         if let Some(bytes) =
-            tokio::task::spawn_blocking(move || file::read(&path, ORDERS_BYTES_MAX)).await??
+            shoal_node_spawn::spawn_blocking(move || file::read(&path, ORDERS_BYTES_MAX)).await??
         {
             let mut orders: Vec<StandbyOrder> = codec::decode(&bytes).map_err(io::Error::other)?;
             // The other duties rename or delete data, and the managers may have withdrawn them since.
@@ -103,7 +103,7 @@ impl Supervisor {
             // A failed write may leave either content.
             self.saved.clear();
             let (path, content) = (self.link.orders_file.clone(), bytes.clone());
-            tokio::task::spawn_blocking(move || file::replace(&path, &content, 0o600)).await??;
+            shoal_node_spawn::spawn_blocking(move || file::replace(&path, &content, 0o600)).await??;
             self.saved = bytes;
         }
         self.apply(orders);
@@ -178,7 +178,7 @@ impl Supervisor {
     /// Work on one subject never overlaps, so a fence reports a commit that was under way.
     fn enqueue(&mut self, key: Key, work: impl Future<Output = ()> + Send + 'static) {
         let previous = self.tasks.remove(&key);
-        let task = tokio::spawn(async move {
+        let task = shoal_node_spawn::spawn(async move {
             if let Some(previous) = previous {
                 let _ = previous.await;
             }

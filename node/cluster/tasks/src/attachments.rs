@@ -88,7 +88,7 @@ impl Attachments {
             containers: Arc::new(engine.containers.clone()),
         };
         if self.inner.engine.set(parts).is_ok() {
-            tokio::spawn(self.clone().tend());
+            shoal_node_spawn::spawn(self.clone().tend());
         }
     }
 

@@ -33,7 +33,7 @@ impl LastDescription {
 /// Only a daemon's first call waits for the engine without a bound.
 pub(crate) async fn of(runner: &TaskRunner) -> NodeDescription {
     if !runner.description.is_queued.swap(true, Ordering::AcqRel) {
-        let _ = tokio::time::timeout(READ_TIMEOUT, tokio::spawn(refresh(runner.clone()))).await;
+        let _ = tokio::time::timeout(READ_TIMEOUT, shoal_node_spawn::spawn(refresh(runner.clone()))).await;
     }
     let mut last = runner.description.value.subscribe();
     let last = last
@@ -60,7 +60,7 @@ pub(crate) fn changes(runner: &TaskRunner) -> watch::Receiver<()> {
     let (mut mtu, mut broken_paths) = (runner.overlays.path_mtu(), runner.overlays.broken_paths());
     let mut last = runner.description.value.subscribe();
     let (any, changes) = watch::channel(());
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         loop {
             tokio::select! {
                 Ok(()) = plugins.changed() => {}
@@ -121,7 +121,7 @@ async fn read(runner: &TaskRunner) -> NodeDescription {
             .flat_map(Restrictions::as_plugins),
     );
     let engine = runner.clone();
-    let stored = tokio::task::spawn_blocking(move || {
+    let stored = shoal_node_spawn::spawn_blocking(move || {
         let held = [image::held(&engine.images), engine.inventory.held_volumes()].concat();
         let product_uuid = std::fs::read_to_string("/sys/class/dmi/id/product_uuid").unwrap_or_default();
         // The agent adds the boot's id.

@@ -45,7 +45,7 @@ impl Executor for TaskRunner {
                 .compare()
                 .and_then(|found| Ok([found, overlays.probe()?].concat()))
         };
-        tokio::task::spawn_blocking(examine)
+        shoal_node_spawn::spawn_blocking(examine)
             .await
             .map_err(fatal)?
             .map_err(fatal)
@@ -53,7 +53,7 @@ impl Executor for TaskRunner {
 
     async fn probe_tunnel_port(&self) -> Result<Vec<String>, TaskError> {
         let overlays = self.overlays.clone();
-        let probed = tokio::task::spawn_blocking(move || overlays.probe_tunnel_port());
+        let probed = shoal_node_spawn::spawn_blocking(move || overlays.probe_tunnel_port());
         probed.await.map_err(fatal)?.map_err(fatal)
     }
 
@@ -149,7 +149,7 @@ impl Executor for TaskRunner {
     async fn disconnection(&self, task: Arc<Task>, announced: Option<String>) -> Option<String> {
         let overlays = self.overlays.clone();
         let find = move || networks::disconnection(&overlays, &task, announced.as_deref());
-        tokio::task::spawn_blocking(find).await.ok()?
+        shoal_node_spawn::spawn_blocking(find).await.ok()?
     }
 
     async fn restart(

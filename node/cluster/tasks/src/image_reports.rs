@@ -58,7 +58,7 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
             let (images, id, service) = (runner.images.clone(), query.name.clone(), query.service.clone());
             let others = Arc::new(PeerNodes::new(runner.peers()));
             let auth = decode(&query.auth);
-            tokio::spawn(async move {
+            shoal_node_spawn::spawn(async move {
                 // Copies that each fit may not do so together.
                 let is_tight = async {
                     while images.spare_room() > 0 {

@@ -64,7 +64,7 @@ impl Inventory {
         let mut found = self.found.subscribe();
         if !self.searching.swap(true, Ordering::AcqRel) {
             let this = self.clone();
-            tokio::spawn(async move {
+            shoal_node_spawn::spawn(async move {
                 let mut plain = Vec::new();
                 // One kind after the other, so that each plugin is activated once.
                 for (kind, shown) in TYPES {

@@ -36,7 +36,7 @@ async fn reset_once(runner: &TaskRunner, task: &Task) -> Result<usize, TaskError
     };
     let (overlays, ports) = (runner.overlays.clone(), http_ports(task, &container));
     let reset = move || overlays.reset_connections(&container.id, &attachment, &ports);
-    tokio::task::spawn_blocking(reset)
+    shoal_node_spawn::spawn_blocking(reset)
         .await
         .map_err(fatal)?
         .map_err(fatal)

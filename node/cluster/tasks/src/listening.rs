@@ -330,7 +330,7 @@ pub async fn read_listeners(pid: i64) -> Option<BTreeSet<SocketAddr>> {
             &[read("tcp").ok()?, read("tcp6").unwrap_or_default()].concat(),
         ))
     };
-    tokio::task::spawn_blocking(both).await.ok()?
+    shoal_node_spawn::spawn_blocking(both).await.ok()?
 }
 
 /// Parses `/proc/net/tcp` or `tcp6`: number, local address and port, the other end's, state, …

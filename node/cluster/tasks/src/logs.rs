@@ -36,7 +36,7 @@ pub async fn read(
         Err(e) if e.class == Class::NotFound => return Ok(receive),
         Err(e) => return Err(TaskError::Fatal(e.to_string())),
     };
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         let mut splitter = LogSplitter::new(log.tty, options.details);
         while let Some(Ok(chunk)) = log.frames.next().await
             && let Ok(lines) = splitter.push(&chunk)

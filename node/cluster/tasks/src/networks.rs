@@ -43,7 +43,7 @@ pub async fn apply(overlays: &OverlayNetworks, update: NetworkUpdate) -> Result<
         done?;
         if leaves { overlays.forget_key() } else { Ok(()) }
     };
-    let done = tokio::task::spawn_blocking(apply).await;
+    let done = shoal_node_spawn::spawn_blocking(apply).await;
     done.map_err(fatal)?
         .map_err(|e| TaskError::Temporary(e.to_string()))
 }
@@ -52,7 +52,7 @@ pub async fn apply(overlays: &OverlayNetworks, update: NetworkUpdate) -> Result<
 pub async fn probe<T: Send + 'static>(
     send: impl FnOnce() -> shoal_api_backend::Result<Vec<T>> + Send + 'static,
 ) -> Vec<T> {
-    let results = tokio::task::spawn_blocking(send).await.map_err(fatal);
+    let results = shoal_node_spawn::spawn_blocking(send).await.map_err(fatal);
     results
         .and_then(|results| results.map_err(fatal))
         .unwrap_or_else(|error| {

@@ -67,7 +67,7 @@ pub async fn classify(runner: &TaskRunner, task: &Task, error: TaskError) -> Tas
 
 async fn fails_probe(runner: &TaskRunner) -> bool {
     let engine = runner.engine.clone();
-    let probe = tokio::task::spawn_blocking(move || engine.probe_storage());
+    let probe = shoal_node_spawn::spawn_blocking(move || engine.probe_storage());
     let Ok(errors) = tokio::time::timeout(PROBE_TIMEOUT, probe).await else {
         return true;
     };

@@ -95,7 +95,7 @@ impl Drop for Restore {
         let Some((plugins, id)) = self.0.take() else {
             return;
         };
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             if let Err(error) = set_enabled(plugins.as_ref(), &id, true).await {
                 tracing::warn!(plugin = id, %error, "could not enable a plugin after a failed upgrade");
             }

@@ -64,7 +64,7 @@ pub async fn examine(runner: &TaskRunner, query: &FolderQuery) -> Result<FoundFo
         seed.layer = image.lower.first().cloned();
     }
     let volume = runner.inventory.volumes.table().path(&query.volume);
-    let read = tokio::task::spawn_blocking(move || match seed.version.is_empty() {
+    let read = shoal_node_spawn::spawn_blocking(move || match seed.version.is_empty() {
         true => written_file(&volume, &seed.subpath).map(Vec::from_iter),
         false => skipped_files(&volume, &seed),
     });

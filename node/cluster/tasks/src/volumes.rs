@@ -126,7 +126,7 @@ async fn adopt(
     wanted: impl Fn(&str, u64, Option<&String>) -> bool + Send + Sync + 'static,
 ) -> Result<(), TaskError> {
     let engine = runner.engine.clone();
-    let adopted = tokio::spawn(async move { engine.adopt_volumes(wanted).await });
+    let adopted = shoal_node_spawn::spawn(async move { engine.adopt_volumes(wanted).await });
     adopted.await.map_err(temporary)?.map_err(temporary)
 }
 
@@ -181,7 +181,7 @@ pub async fn check_used(
     let (_, Some(name)) = held.map_err(temporary)? else {
         let table = runner.inventory.volumes.table().clone();
         let find = move || table.find_reverted(&table.remembered_counts(&names));
-        let reverted = tokio::task::spawn_blocking(find).await.map_err(temporary)?;
+        let reverted = shoal_node_spawn::spawn_blocking(find).await.map_err(temporary)?;
         return reverted.map_or(Ok(()), |name| {
             Err(TaskError::NodeFault(format!(
                 "{name} on this node is older than its newest backup, as if its disk was reverted: mount the current disk, or \
@@ -248,7 +248,7 @@ async fn check_versions(runner: &TaskRunner, task: &Task) -> Result<(), TaskErro
         runner.inventory.volumes.table().clone(),
         task.volume_versions.clone(),
     );
-    let found = tokio::task::spawn_blocking(move || table.versions(required.keys())).await;
+    let found = shoal_node_spawn::spawn_blocking(move || table.versions(required.keys())).await;
     let found = found.map_err(temporary)?.map_err(temporary)?;
     let mut required = task.volume_versions.iter();
     match required.find(|(name, newest)| found.get(*name).is_some_and(|own| own.is_behind(newest))) {
@@ -267,7 +267,7 @@ async fn check_backup_counts(runner: &TaskRunner, task: &Task) -> Result<(), Tas
         runner.inventory.volumes.table().clone(),
         task.backup_counts.clone(),
     );
-    let reverted = tokio::task::spawn_blocking(move || table.find_reverted(&required)).await;
+    let reverted = shoal_node_spawn::spawn_blocking(move || table.find_reverted(&required)).await;
     reverted.map_err(temporary)?.map_or(Ok(()), |name| {
         Err(TaskError::NodeFault(format!(
             "volume {name} on this node is older than its newest backup: see `shoal status`"

@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) async fn stop(sandbox_id: &str) {
     let variable = format!("CNI_CONTAINERID={sandbox_id}");
-    let stopping = tokio::task::spawn_blocking(move || {
+    let stopping = shoal_node_spawn::spawn_blocking(move || {
         let start = Instant::now();
         while start.elapsed() < 2 * GRACE_PERIOD {
             let mut found = false;

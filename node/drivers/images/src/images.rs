@@ -233,7 +233,7 @@ impl Images {
         work: impl FnOnce(&Arc<ImageStore>) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let store = self.store.clone();
-        match tokio::task::spawn_blocking(move || work(&store)).await {
+        match shoal_node_spawn::spawn_blocking(move || work(&store)).await {
             Ok(result) => result,
             Err(failed) => {
                 let error = std::io::Error::other(failed.to_string());

@@ -117,7 +117,7 @@ impl Images {
             let step = Step::after_others(steps.clone()).await;
             let work = unpacking.run(fetch.clone(), step);
             jobs.push(Some(Job {
-                work: AbortOnDropHandle::new(tokio::spawn(work)),
+                work: AbortOnDropHandle::new(shoal_node_spawn::spawn(work)),
                 _turn: turn,
             }));
         }
@@ -300,7 +300,7 @@ impl Unpacking {
         };
         let (store, blob, id) = (self.store.clone(), self.layer.clone(), self.id.clone());
         let cache = self.cache.clone();
-        let work = tokio::task::spawn_blocking(move || match source {
+        let work = shoal_node_spawn::spawn_blocking(move || match source {
             Some(source) => store
                 .unpack_coming(source, &cache, report)?
                 .identified(&blob, Some(&id)),

@@ -53,7 +53,7 @@ impl Images {
         let blob = source.descriptor().clone();
         let mut file = self.blocking(move |store| source.open(store)).await?;
         let ((mut out, stream), size) = (bridge::writer(), blob.size);
-        tokio::task::spawn_blocking(move || {
+        shoal_node_spawn::spawn_blocking(move || {
             if let Err(error) = out.copy(&mut file, size).and_then(|()| out.flush()) {
                 out.fail(error);
             }

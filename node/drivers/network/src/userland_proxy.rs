@@ -129,7 +129,7 @@ where
         match poll_fn(|cx| door.poll(|listener| listener.poll_accept(cx))).await {
             Ok(Some((client, from))) => {
                 let served = serve(client, from);
-                tokio::spawn(async move {
+                shoal_node_spawn::spawn(async move {
                     served.await;
                     drop(permit);
                 });
@@ -220,7 +220,7 @@ async fn container_for(
     // Not held by what carries the answers: all of it ends with the port.
     let (back, forget) = (Arc::downgrade(door), Arc::downgrade(clients));
     let answering = container.clone();
-    let task = tokio::spawn(async move {
+    let task = shoal_node_spawn::spawn(async move {
         while let Ok(Ok(())) = tokio::time::timeout(IDLE, answering.readable()).await {
             let mut bytes = Vec::with_capacity(DATAGRAM_BYTES_MAX);
             // A refusal is an answer too: the client may ask again later.

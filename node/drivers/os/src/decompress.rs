@@ -37,8 +37,13 @@ impl Compression {
 
     /// The uncompressed bytes, as the decoder gives them: reads should be large. Streams that follow one another are one.
     pub fn reader<'a>(self, source: impl BufRead + Send + 'a) -> io::Result<Box<dyn Read + Send + 'a>> {
+        self.decode(Box::new(source))
+    }
+
+    /// Not generic, so that the four decoders are compiled once.
+    fn decode<'a>(self, source: Box<dyn BufRead + Send + 'a>) -> io::Result<Box<dyn Read + Send + 'a>> {
         Ok(match self {
-            Compression::None => Box::new(source),
+            Compression::None => source,
             Compression::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(source)),
             Compression::Zstd => {
                 let mut decoder = zstd::stream::read::Decoder::with_buffer(source)?;

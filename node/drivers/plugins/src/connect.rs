@@ -15,7 +15,7 @@ pub(crate) async fn open(address: &Address) -> outbound::Result<Connection> {
         Address::Tcp(host) => (host, None),
         Address::Tls(host, files) => {
             let files = files.clone();
-            let tls = tokio::task::spawn_blocking(move || read_tls(&files)).await;
+            let tls = shoal_node_spawn::spawn_blocking(move || read_tls(&files)).await;
             (host, Some(tls.map_err(io::Error::other)??))
         }
     };

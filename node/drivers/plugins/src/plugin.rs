@@ -151,6 +151,10 @@ impl Plugin {
     /// Returns the body of a response with status 200.
     async fn send<Q: Serialize + ?Sized>(&self, method: &str, request: &Q, again: bool) -> Result<Body> {
         let body = serde_json::to_vec(request).map_err(|e| self.answer(method, e))?;
+        self.send_bytes(method, body, again).await
+    }
+
+    async fn send_bytes(&self, method: &str, body: Vec<u8>, again: bool) -> Result<Body> {
         let connection = loop {
             match connect::open(self.address()).await {
                 Ok(connection) => break connection,

@@ -132,7 +132,7 @@ impl Plugins {
                 .ok_or_else(not_implemented);
         }
         let (directories, owned) = (self.directories.clone(), name.to_owned());
-        let found = tokio::task::spawn_blocking(move || directories.find(&owned)).await;
+        let found = shoal_node_spawn::spawn_blocking(move || directories.find(&owned)).await;
         let address = match found {
             Ok(Ok(address)) => address,
             Ok(Err(error)) => {
@@ -191,7 +191,7 @@ impl Plugins {
     /// Every plugin that can be found and answers, if it implements `interface`. Those that do not answer are left out.
     pub async fn all(&self, interface: &str) -> Vec<Plugin> {
         let directories = self.directories.clone();
-        let names = tokio::task::spawn_blocking(move || directories.names()).await;
+        let names = shoal_node_spawn::spawn_blocking(move || directories.names()).await;
         let mut asked = JoinSet::new();
         let mut names = names.unwrap_or_default();
         names.retain(|name| self.find_managed(name).is_none());

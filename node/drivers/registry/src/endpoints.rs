@@ -58,7 +58,7 @@ impl Endpoints {
             found: None,
             used: Instant::now(),
         };
-        tokio::spawn(expire(Arc::downgrade(self), domain.to_owned()));
+        shoal_node_spawn::spawn(expire(Arc::downgrade(self), domain.to_owned()));
         let mut known = self.0.lock();
         known.insert(domain.to_owned(), endpoint);
         if known.len() > ENDPOINTS_MAX {

@@ -113,7 +113,7 @@ impl Http {
         let insecure = config.is_insecure(domain).await;
         let (config, domain) = (config.clone(), domain.to_owned());
         // Reading the system's certificates takes a while.
-        let made = tokio::task::spawn_blocking(move || Http::new(&config, &domain, insecure)).await;
+        let made = shoal_node_spawn::spawn_blocking(move || Http::new(&config, &domain, insecure)).await;
         made.map_err(|e| Error::Unreachable(e.to_string()))?
     }
 

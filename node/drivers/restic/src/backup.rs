@@ -42,7 +42,7 @@ impl Session {
     ) -> Result<StoredSnapshot> {
         let top = directory.to_owned();
         let excluded = Vec::from_iter(description.exclude.iter().map(|path| top.join(path)));
-        let files = tokio::task::spawn_blocking(move || count_files(top, &excluded)).await;
+        let files = shoal_node_spawn::spawn_blocking(move || count_files(top, &excluded)).await;
         let files = files
             .map_err(local("count the files"))?
             .map_err(local("count the files"))?;

@@ -37,7 +37,7 @@ impl Scratch {
                 None => usual,
             }
         };
-        let created = tokio::task::spawn_blocking(create).await;
+        let created = shoal_node_spawn::spawn_blocking(create).await;
         created
             .unwrap_or_else(|error| Err(error.into()))
             .map_err(local("create a temporary directory"))

@@ -66,7 +66,7 @@ impl DiskUsage {
             && cache.version.replace(version) != Some(version)
         {
             cache.is_measuring = true;
-            tokio::spawn(DiskUsage(self.0.clone()).refresh(dir));
+            shoal_node_spawn::spawn(DiskUsage(self.0.clone()).refresh(dir));
         }
         measured.wait_while_until(&mut cache, |cache| cache.is_measuring, deadline);
         cache.last
@@ -75,7 +75,7 @@ impl DiskUsage {
     async fn refresh(self, dir: PathBuf) {
         let _permit = WALKS.acquire().await;
         let began = Instant::now();
-        let result = tokio::task::spawn_blocking(move || measure(&dir)).await;
+        let result = shoal_node_spawn::spawn_blocking(move || measure(&dir)).await;
         let (cache, measured) = &*self.0;
         let mut cache = cache.lock();
         match result {

@@ -101,7 +101,7 @@ impl Endpoint {
             return Ok(());
         }
         let streams = shoal_api_streaming::Server::bind(runtime.clone()).await?;
-        let task = tokio::spawn(serve(
+        let task = shoal_node_spawn::spawn(serve(
             bind(&socket).await?,
             Arc::new(Service { runtime, streams }),
         ));

@@ -45,7 +45,7 @@ pub(crate) fn panicked<E>(_: E) -> Status {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(panicked)?
+    shoal_node_spawn::spawn_blocking(work).await.map_err(panicked)?
 }
 
 /// For stops and removals, which succeed if the object is gone.

@@ -23,7 +23,7 @@ impl Runtime {
         };
         self.containers.insert(handle.id(), container.clone());
         let (this, mut views) = (self.clone(), handle.watch());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let _ = views
                 .wait_for(|view| state(&view.state) == ContainerState::ContainerExited)
                 .await;

@@ -51,7 +51,7 @@ impl Runtime {
                 cleanups.push(self.clone().clean_up(sandbox, cleanup));
             }
         }
-        let cleaning = tokio::spawn(
+        let cleaning = shoal_node_spawn::spawn(
             futures_util::stream::iter(cleanups)
                 .buffer_unordered(CLEANUPS_MAX)
                 .count(),

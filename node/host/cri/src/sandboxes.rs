@@ -137,7 +137,7 @@ impl Runtime {
     pub(crate) fn watch_process(self: &Arc<Self>, sandbox: &Arc<Sandbox>, shim: Shim) {
         sandbox.state.lock().pid = shim.pid();
         let (this, sandbox) = (self.clone(), sandbox.clone());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             shim.exited().await;
             sandbox.state.lock().pid = 0;
             if sandbox.begin_stopping() {

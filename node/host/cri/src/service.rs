@@ -39,7 +39,7 @@ macro_rules! service {
                 let (runtime, cancel) = (self.runtime.clone(), CancellationToken::new());
                 let _guard = cancel.clone().drop_guard();
                 let task = async move { runtime.$task(request.into_inner(), &cancel).await };
-                tokio::spawn(task).await.map_err(panicked)?.map(Response::new)
+                shoal_node_spawn::spawn(task).await.map_err(panicked)?.map(Response::new)
             })*
             $($other)*
         }

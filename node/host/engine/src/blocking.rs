@@ -4,7 +4,7 @@ use crate::error::{Result, failed};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let joined = tokio::task::spawn_blocking(work).await;
+    let joined = shoal_node_spawn::spawn_blocking(work).await;
     joined.map_err(|e| failed("run a background task", e))?
 }
 

@@ -194,7 +194,7 @@ impl ControlGroups {
             return prepared.map_err(internal);
         }
         let groups = self.clone();
-        tokio::task::spawn_blocking(move || {
+        shoal_node_spawn::spawn_blocking(move || {
             if let Err(error) = groups.parent_for_start("") {
                 tracing::warn!(%error, "could not start the systemd slice named by --cgroup-parent");
             }

@@ -66,7 +66,8 @@ impl Announcer {
                 sleep(CARRIER_POLL).await;
                 let Some(netns) = self.netns() else { return Ok(()) };
                 let (name, addresses) = (self.endpoint.name.clone(), self.endpoint.addresses());
-                let sent = tokio::task::spawn_blocking(move || Links::announce(&netns, &name, &addresses));
+                let sent =
+                    shoal_node_spawn::spawn_blocking(move || Links::announce(&netns, &name, &addresses));
                 if sent.await.map_err(Error::internal)?.map_err(Error::internal)? {
                     break;
                 }

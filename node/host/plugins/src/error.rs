@@ -27,12 +27,14 @@ pub fn not_found(name: &str) -> Error {
 }
 
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(Error::internal)?
+    shoal_node_spawn::spawn_blocking(work)
+        .await
+        .map_err(Error::internal)?
 }
 
 /// Runs a change to its end, also if the client disconnects.
 pub async fn uninterrupted<T: Send + 'static>(
     work: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
-    tokio::spawn(work).await.map_err(Error::internal)?
+    shoal_node_spawn::spawn(work).await.map_err(Error::internal)?
 }

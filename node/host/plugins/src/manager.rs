@@ -78,7 +78,7 @@ impl Manager {
             .map(|(record, enabled)| Entry::new(record, enabled));
         join_all(entries.map(|entry| manager.recover(entry))).await;
         if manager.config.plain_collectors {
-            tokio::spawn(metrics::start_plain(manager.config.clone()));
+            shoal_node_spawn::spawn(metrics::start_plain(manager.config.clone()));
         }
         Ok(manager)
     }

@@ -250,7 +250,7 @@ impl Runner {
             guard_input: false,
         };
         let frames = shim.attach(streams).await.map_err(Error::internal)?;
-        let output = tokio::spawn(output::log(self.record.name.clone(), frames));
+        let output = shoal_node_spawn::spawn(output::log(self.record.name.clone(), frames));
         Ok(Running { shim, output })
     }
 }

@@ -21,7 +21,7 @@ impl Progress {
     {
         let (sender, mut receiver) = mpsc::channel(MESSAGES_MAX);
         let work = with_user_agent(user_agent(), work(Progress(sender.clone())));
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let outcome = tokio::select! {
                 outcome = work => outcome,
                 () = sender.closed() => return,

@@ -35,7 +35,7 @@ impl Supervisor {
         let current = Arc::new(Mutex::new(None));
         let stop = CancellationToken::new();
         let failures = Failures::default();
-        let task = tokio::spawn(supervise(
+        let task = shoal_node_spawn::spawn(supervise(
             runner,
             running,
             current.clone(),

@@ -98,7 +98,7 @@ impl Trust {
     pub fn set_cluster_policy_nonblocking(&self, text: &str) {
         if self.replace_cluster_policy(text) {
             let trust = self.clone();
-            tokio::task::spawn_blocking(move || trust.save_or_retry());
+            shoal_node_spawn::spawn_blocking(move || trust.save_or_retry());
         }
     }
 
@@ -124,7 +124,7 @@ impl Trust {
         if let Err(error) = self.save_cluster_policy() {
             tracing::warn!(%error, "could not save the cluster's trust policy; retrying");
             if !std::mem::replace(&mut *unsaved, true) {
-                tokio::spawn(self.clone().retry_saving());
+                shoal_node_spawn::spawn(self.clone().retry_saving());
             }
         }
     }
@@ -188,7 +188,7 @@ impl Trust {
 
     pub(crate) async fn load(&self, id: &Digest) -> Evidence {
         let (inner, id) = (self.0.clone(), id.clone());
-        let loaded = tokio::task::spawn_blocking(move || inner.store.load(&id));
+        let loaded = shoal_node_spawn::spawn_blocking(move || inner.store.load(&id));
         loaded.await.unwrap_or_default()
     }
 
@@ -197,7 +197,7 @@ impl Trust {
             return;
         }
         let (inner, image) = (self.0.clone(), id.clone());
-        let saved = tokio::task::spawn_blocking(move || inner.store.save(&image, evidence));
+        let saved = shoal_node_spawn::spawn_blocking(move || inner.store.save(&image, evidence));
         if let Err(error) = saved.await.unwrap_or_else(|error| Err(error.into())) {
             tracing::warn!(image = %id, %error, "could not save the signatures of an image");
         }
@@ -241,7 +241,7 @@ impl Trust {
         loop {
             tokio::time::sleep(SAVE_RETRY).await;
             let trust = self.clone();
-            let saved = tokio::task::spawn_blocking(move || {
+            let saved = shoal_node_spawn::spawn_blocking(move || {
                 let mut unsaved = trust.0.unsaved.lock();
                 *unsaved = trust.save_cluster_policy().is_err();
                 !*unsaved

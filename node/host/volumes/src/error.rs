@@ -20,6 +20,6 @@ pub fn io(what: &str, on: impl Display) -> impl FnOnce(std::io::Error) -> Error 
 
 /// Runs work that may wait for the disk outside the asynchronous threads.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
-    let joined = tokio::task::spawn_blocking(work).await;
+    let joined = shoal_node_spawn::spawn_blocking(work).await;
     joined.map_err(|e| failed("run a background task", e))?
 }

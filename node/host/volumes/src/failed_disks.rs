@@ -30,7 +30,7 @@ impl Volumes {
             let paths = points.filter(|point| point.rw).filter_map(path);
             BTreeSet::from_iter(paths.filter(|path| !is_system_path(path)))
         };
-        let paths = tokio::task::spawn_blocking(list).await.unwrap_or_default();
+        let paths = shoal_node_spawn::spawn_blocking(list).await.unwrap_or_default();
         let deadline = Instant::now() + TIMEOUT;
         let found = stream::iter(paths).map(|path| self.failed_disks_of(path, deadline));
         BTreeSet::from_iter(found.buffer_unordered(PATHS_TOGETHER).concat().await)
@@ -47,7 +47,7 @@ impl Volumes {
                     }
                 }
                 Err(error) if storage_error::is_failure(&error.message) => {
-                    let mounts = tokio::task::spawn_blocking(|| mount_table().unwrap_or_default()).await;
+                    let mounts = shoal_node_spawn::spawn_blocking(|| mount_table().unwrap_or_default()).await;
                     let mount = binds::mounted_at(&mounts.unwrap_or_default(), &next);
                     failed.push(mount.map_or(next, |mount| mount.point));
                 }

@@ -63,7 +63,7 @@ impl VolumeTable {
             return;
         }
         let locks = self.locks.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             tokio::time::sleep(SIGNAL_DELAY).await;
             locks.is_signal_due.store(false, Ordering::Release);
             locks.changed.send_replace(());

@@ -164,7 +164,7 @@ impl Volumes {
             None => table.accept(&name),
         };
         // The traces log their own failures.
-        let _ = tokio::task::spawn_blocking(accept).await;
+        let _ = shoal_node_spawn::spawn_blocking(accept).await;
     }
 
     /// The mount point above or inside a host path that has lost its disk, or has got it back. Without one, the path is remembered.
@@ -175,7 +175,7 @@ impl Volumes {
             true => None,
             false => table.changed_mount(&path, &seen),
         };
-        tokio::task::spawn_blocking(compare).await.ok()?
+        shoal_node_spawn::spawn_blocking(compare).await.ok()?
     }
 
     /// Of a volume that is known without asking a plugin.

@@ -19,7 +19,7 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 impl VolumeTable {
     pub(crate) fn unmount_soon(&self, volume: &Key) {
         let (table, volume) = (self.clone(), volume.clone());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             table.unmount_unused(&volume).await;
             table.retry(&volume).await;
         });

@@ -22,7 +22,7 @@ const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(Duration::f
 pub(crate) async fn run(acme: &Acme, host: &str) -> Result<()> {
     // Before the CA looks, so that any later change of DNS counts as one.
     let name = host.to_owned();
-    let lookup = tokio::spawn(tokio::time::timeout(LOOKUP_TIMEOUT, async move {
+    let lookup = shoal_node_spawn::spawn(tokio::time::timeout(LOOKUP_TIMEOUT, async move {
         dns::resolve(&name).await
     }));
     let result = obtain(acme, host).await.map_err(|error| error.failure());

@@ -28,7 +28,7 @@ pub(crate) struct Transport {
 impl Transport {
     /// Trusts the host's CAs and those in `ca_pem`.
     pub async fn new(ca_pem: String, proxies: Proxies) -> Result<Self, Error> {
-        let tls = tokio::task::spawn_blocking(move || tls_config(&ca_pem)).await;
+        let tls = shoal_node_spawn::spawn_blocking(move || tls_config(&ca_pem)).await;
         match tls.unwrap_or_else(|error| Err(error.into())) {
             Ok(tls) => Ok(Self {
                 tls: Arc::new(tls),

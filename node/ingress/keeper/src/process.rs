@@ -267,5 +267,5 @@ pub fn create_private(dir: &Path) -> io::Result<()> {
 pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
+    shoal_node_spawn::spawn_blocking(work).await?
 }

@@ -61,9 +61,9 @@ impl Details {
             *last = None;
         } else if !self.is_renewal_due.swap(true, Ordering::Relaxed) {
             let (this, containers) = (self.clone(), containers.clone());
-            tokio::spawn(async move {
+            shoal_node_spawn::spawn(async move {
                 tokio::time::sleep(RENEWAL_DELAY).await;
-                tokio::task::spawn_blocking(move || this.renew(&containers));
+                shoal_node_spawn::spawn_blocking(move || this.renew(&containers));
             });
         }
         readings

@@ -84,7 +84,7 @@ impl Monitor {
         }
         if inner.config.history {
             let record = inner.history.clone().record(inner.engine.containers.clone());
-            tokio::spawn(end.clone().run_until_cancelled_owned(record));
+            shoal_node_spawn::spawn(end.clone().run_until_cancelled_owned(record));
         }
         Ok(())
     }
@@ -128,8 +128,8 @@ impl Inner {
 impl Pages for Inner {
     async fn metrics(self: Arc<Self>) -> Result<Text> {
         let (this, ingress) = (self.clone(), self.config.ingress.clone());
-        let of_containers = tokio::task::spawn_blocking(move || this.container_metrics());
-        let of_node = tokio::task::spawn_blocking(move || self.node_metrics());
+        let of_containers = shoal_node_spawn::spawn_blocking(move || this.container_metrics());
+        let of_node = shoal_node_spawn::spawn_blocking(move || self.node_metrics());
         let mut out = of_containers.await.map_err(Error::internal)?;
         out.append(of_node.await.map_err(Error::internal)?);
         ingress.add_metrics(&mut out).await;
@@ -177,7 +177,7 @@ impl api::Monitor for Monitor {
 
     async fn history(&self, options: ReadHistory) -> Result<HistoryResponse> {
         let history = self.0.history.clone();
-        let read = tokio::task::spawn_blocking(move || history.read(&options, &host::name()));
+        let read = shoal_node_spawn::spawn_blocking(move || history.read(&options, &host::name()));
         read.await.map_err(Error::internal)
     }
 

@@ -70,7 +70,7 @@ fn serve_connections<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     end: CancellationToken,
 ) {
     shoal_node_metrics::enable();
-    tokio::spawn(end.clone().run_until_cancelled_owned(async move {
+    shoal_node_spawn::spawn(end.clone().run_until_cancelled_owned(async move {
         let scrapers = Arc::new(Semaphore::new(SCRAPERS_MAX));
         while let Ok(permit) = scrapers.clone().acquire_owned().await {
             let Some(Ok(socket)) = connections.next().await else {
@@ -78,7 +78,7 @@ fn serve_connections<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
                 continue;
             };
             let pages = pages.clone();
-            tokio::spawn(end.clone().run_until_cancelled_owned(async move {
+            shoal_node_spawn::spawn(end.clone().run_until_cancelled_owned(async move {
                 let service = service_fn(move |request| respond(request, pages.clone()));
                 let connection = http1::Builder::new()
                     .timer(TokioTimer::new())

@@ -39,7 +39,7 @@ impl SlowValues {
         let is_due = !state.is_renewing && state.next_renewal.is_none_or(|at| at <= Instant::now());
         if is_due && !readings.is_empty() {
             state.is_renewing = true;
-            tokio::spawn(self.clone().renew(containers.clone(), ids().cloned().collect()));
+            shoal_node_spawn::spawn(self.clone().renew(containers.clone(), ids().cloned().collect()));
         }
         ids()
             .map(|id| state.by_container.get(id).copied().unwrap_or_default())
@@ -53,7 +53,7 @@ impl SlowValues {
             let layer_bytes = containers.layer_size(&id).await.ok();
             let (containers, own) = (containers.clone(), id.clone());
             let count = move || containers.process_ids(&own).ok().map(|pids| count_threads(&pids));
-            let threads = tokio::task::spawn_blocking(count).await.ok().flatten();
+            let threads = shoal_node_spawn::spawn_blocking(count).await.ok().flatten();
             by_container.insert(id, Slow { layer_bytes, threads });
         }
         *self.0.lock() = State {

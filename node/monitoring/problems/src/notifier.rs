@@ -55,7 +55,7 @@ pub async fn notify(service: Arc<ProblemService>) {
             };
             let rounds = senders.entry(webhook.id.clone()).or_insert_with(|| {
                 let (rounds, received) = watch::channel(round.clone());
-                tokio::spawn(sender::run(service.clone(), received));
+                shoal_node_spawn::spawn(sender::run(service.clone(), received));
                 rounds
             });
             rounds.send_replace(round);

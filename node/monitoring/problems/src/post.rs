@@ -99,7 +99,8 @@ impl ProblemService {
     async fn request(&self, target: Target, payload: Payload) -> Result<Response<Body>, Error> {
         let mut tls = None;
         if target.uri.scheme_str() == Some("https") {
-            let config = tokio::task::spawn_blocking(|| shoal_api_tls::client(Trust::System, None)).await;
+            let config =
+                shoal_node_spawn::spawn_blocking(|| shoal_api_tls::client(Trust::System, None)).await;
             let config = Arc::new(config.map_err(io::Error::other)?.map_err(io::Error::other)?);
             tls = Some(Tls { config, name: None });
         }

@@ -7,12 +7,12 @@ use shoal_api_types::problems::ProblemList;
 use shoal_node_core_problems::tracker::Tracker;
 use shoal_node_core_problems::unsaved::Unsaved;
 use shoal_node_os::file;
+use shoal_node_spawn::spawn_blocking;
 use shoal_raft_objects::{Webhook, WebhookId};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 const FILE_BYTES_MAX: u64 = 8 << 20;

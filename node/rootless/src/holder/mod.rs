@@ -139,8 +139,8 @@ impl Holder {
             forward: Mutex::new(forward),
         });
         let task = match key.is_udp {
-            true => tokio::spawn(udp::serve(port.clone())),
-            false => tokio::spawn(tcp::serve(port.clone())),
+            true => shoal_node_spawn::spawn(udp::serve(port.clone())),
+            false => shoal_node_spawn::spawn(tcp::serve(port.clone())),
         };
         self.ports.insert(key, (port, task));
         Ok(())

@@ -49,7 +49,7 @@ pub async fn serve(port: Arc<Port>) {
             continue;
         };
         let target = port.forward().target;
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             if relay(&mut client, target).await.is_err() {
                 reset(&client);
             }

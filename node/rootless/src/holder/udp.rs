@@ -107,7 +107,7 @@ fn flow_of(flows: &mut HashMap<Client, Entry>, port: &Arc<Port>, mut client: Cli
         target,
         used: Mutex::new(Instant::now()),
     });
-    let task = tokio::spawn(relay_replies(flow.clone(), Arc::downgrade(port), client));
+    let task = shoal_node_spawn::spawn(relay_replies(flow.clone(), Arc::downgrade(port), client));
     flows.insert(client, Entry(flow.clone(), task));
     Some(flow)
 }

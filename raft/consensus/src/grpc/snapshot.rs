@@ -21,7 +21,7 @@ pub(super) async fn send<T, F: Future<Output = Result<T, Status>>>(
     let taken = Arc::new(Notify::new());
     let took = taken.clone();
     // Encoding and checksums take time; the channel holds it back to the speed of the network.
-    let cutting = tokio::task::spawn_blocking(move || {
+    let cutting = shoal_node_spawn::spawn_blocking(move || {
         let to = head.to;
         let rest = snapshot::encode(&state, CHUNK_BYTES).map(|chunk| chunk.map(Into::into));
         for body in std::iter::once(Ok(head.body)).chain(rest) {

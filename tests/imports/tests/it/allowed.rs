@@ -621,6 +621,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-os", &[]),
     // Every crate that may do I/O may count into it, without an entry here.
     ("node-metrics", &[]),
+    ("node-spawn", &[]),
     ("api-outbound", &["api-tls"]),
     ("api-multiplex", &[]),
     ("api-streaming", &[]),

@@ -3,6 +3,7 @@
 mod allowed;
 mod build_env;
 mod links;
+mod manifests;
 mod rules;
 
 use allowed::MAY_IMPORT;
@@ -27,8 +28,8 @@ fn imports_point_one_way() {
             let target = target.strip_prefix("shoal-").unwrap_or(target);
             let is_pure =
                 room.starts_with("node-core-") || matches!(room, "raft-objects" | "raft-store" | "api-types");
-            let counts = target == "node-metrics" && !is_pure;
-            if !counts && !allowed.contains(&"*") && !allowed.contains(&target) {
+            let is_for_all = matches!(target, "node-metrics" | "node-spawn") && !is_pure;
+            if !is_for_all && !allowed.contains(&"*") && !allowed.contains(&target) {
                 wrong.push(format!(
                     "{room} imports {target}: that edge points up or sideways (allowed: {allowed:?})"
                 ));

@@ -25,7 +25,7 @@ impl<In: 'static, Out: Send + 'static> Call<In, Out> {
             requests: request.into_inner(),
             responses,
         };
-        tokio::task::spawn_blocking(move || {
+        shoal_node_spawn::spawn_blocking(move || {
             if let Err(error) = work(&mut call) {
                 // This fails only if the daemon has ended the call.
                 let _ = call

@@ -72,6 +72,6 @@ pub async fn open(client: &Client, id: &str, offer: Offer) -> Result<()> {
     let mut http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     // The patterns of `.dockerignore` arrive as headers.
     http.max_header_list_size(4 << 20);
-    tokio::spawn(http.serve_connection(connection, TowerToHyperService::new(routes.prepare())));
+    shoal_node_spawn::spawn(http.serve_connection(connection, TowerToHyperService::new(routes.prepare())));
     Ok(())
 }

@@ -166,7 +166,7 @@ impl Ssh for Offer {
         let agent = offered(&self.agents, &metadata(&request, "buildkit.ssh.id").concat())?;
         let (from_agent, mut to_agent) = tokio::io::split(agent.connect().await?);
         let mut messages = request.into_inner();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             while let Ok(Some(message)) = messages.message().await
                 && to_agent.write_all(&message.data).await.is_ok()
             {}
@@ -189,7 +189,7 @@ impl Secrets for Offer {
 impl Auth for Offer {
     async fn credentials(&self, request: Request<CredentialsRequest>) -> Reply<CredentialsResponse> {
         let registry = credentials::key(&request.get_ref().host);
-        let login = tokio::task::spawn_blocking(move || credentials::find(&registry)).await;
+        let login = shoal_node_spawn::spawn_blocking(move || credentials::find(&registry)).await;
         let login = login.ok().flatten().unwrap_or_default();
         let (username, secret) = match login.identity.is_empty() {
             true => (login.username, login.password),

@@ -127,7 +127,7 @@ async fn from(s: &Session, m: &ArgMatches, container: &str, path: &str, target: 
         destination.rename.get_or_insert((base(&source.path), name));
     }
     let (reader, mut writer) = std::io::pipe()?;
-    let work = tokio::task::spawn_blocking(move || extract::extract(reader, &destination));
+    let work = shoal_node_spawn::spawn_blocking(move || extract::extract(reader, &destination));
     let (mut size, mut received) = (0, Ok(()));
     while let Some(chunk) = tar.next().await {
         let Ok(chunk) = chunk.map_err(|error| received = Err(error)) else {

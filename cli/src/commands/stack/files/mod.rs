@@ -83,7 +83,7 @@ pub async fn attach(
             moved,
         )
     };
-    let ((archives, findings), moved) = tokio::task::spawn_blocking(work).await?;
+    let ((archives, findings), moved) = shoal_node_spawn::spawn_blocking(work).await?;
     (*stack, *cluster) = moved;
     Ok((Outbox { packer, archives }, findings))
 }

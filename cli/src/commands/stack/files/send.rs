@@ -97,7 +97,7 @@ async fn size_to_send(s: &Session, stack: &str, outbox: &Outbox, archive: &Archi
         return Ok(archive.packed.bytes);
     };
     let (packer, request) = (outbox.packer.clone(), archive.request.clone());
-    let new = tokio::task::spawn_blocking(move || new_bytes(&list, |tar| packer.write(&request, tar)));
+    let new = shoal_node_spawn::spawn_blocking(move || new_bytes(&list, |tar| packer.write(&request, tar)));
     Ok(new.await??.min(archive.packed.bytes))
 }
 
@@ -186,7 +186,7 @@ async fn confirm(sizes: &[(&Archive, u64)]) -> Result<()> {
         return Err(refusal);
     }
     eprint!("{fact}. Continue? [y/N] ");
-    let answer = tokio::task::spawn_blocking(|| stdin().lines().next()).await?;
+    let answer = shoal_node_spawn::spawn_blocking(|| stdin().lines().next()).await?;
     let answer = answer.transpose()?.unwrap_or_default();
     ensure!(answer.trim().to_lowercase().starts_with('y'), refusal);
     Ok(())

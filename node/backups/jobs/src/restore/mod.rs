@@ -158,7 +158,7 @@ impl Jobs {
             .await?;
             Ok(report)
         };
-        tokio::spawn(work)
+        shoal_node_spawn::spawn(work)
             .await
             .map_err(failed("switch to the restored data"))?
     }

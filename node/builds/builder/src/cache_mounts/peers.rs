@@ -47,7 +47,7 @@ impl CacheMounts {
         let failed = |e: io::Error| Error::io("send a cache mount", e);
         let top = File::open(data(&self.directory, name)).map_err(failed)?;
         let (writer, reader) = pipe().map_err(failed)?;
-        let writing = tokio::task::spawn_blocking(move || {
+        let writing = shoal_node_spawn::spawn_blocking(move || {
             let _permit = permit;
             let out = BufWriter::with_capacity(CHUNK_BYTES, writer);
             export(top.as_fd(), &Shift::default(), out)

@@ -297,7 +297,7 @@ impl api::Builds for Builds {
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         let (this, token) = (self.clone(), cancel.clone());
         let user_agent = api::user_agent();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let running = this.running.clone();
             api::with_user_agent(user_agent, this.run(request, sender, token)).await;
             running.lock().remove(&id);

@@ -53,7 +53,7 @@ impl Directory {
 
     pub(super) fn tar(self) -> BoxStream<Result<Bytes>> {
         let (sender, mut pieces) = mpsc::channel(PIECES_MAX);
-        tokio::task::spawn_blocking(move || {
+        shoal_node_spawn::spawn_blocking(move || {
             let out = ChannelWriter {
                 sender: sender.clone(),
                 buffer: Vec::with_capacity(PIECE_BYTES),

@@ -133,7 +133,7 @@ async fn save(remote: Remote, path: &Path) -> io::Result<String> {
     }
     if gzipped {
         let path = path.to_owned();
-        file = tokio::task::spawn_blocking(move || gunzip(&path)).await??;
+        file = shoal_node_spawn::spawn_blocking(move || gunzip(&path)).await??;
     }
     file.file.set_modified(modified)?;
     file.file.set_permissions(fs::Permissions::from_mode(0o600))?;

@@ -131,9 +131,9 @@ impl Sources {
         });
         let source = source.await?;
         let weak = Arc::downgrade(&source);
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             tokio::time::sleep(SYNC_AFTER).await;
-            tokio::task::spawn_blocking(move || {
+            shoal_node_spawn::spawn_blocking(move || {
                 // No strong reference meanwhile, which would keep the source from being pruned.
                 let Some(directory) = weak.upgrade().map(|source| source.directory.clone()) else {
                     return;

@@ -90,7 +90,7 @@ async fn within<T: Send + 'static>(
     path: String,
     look: impl FnOnce(&Reference, &str) -> io::Result<T> + Send + 'static,
 ) -> Result<T, Status> {
-    let looked = tokio::task::spawn_blocking(move || {
+    let looked = shoal_node_spawn::spawn_blocking(move || {
         look(&reference, &path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Status::unknown(format!("lstat {path}: no such file or directory")),
             _ => Status::unknown(format!("reading {path}: {error}")),

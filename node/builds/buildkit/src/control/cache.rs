@@ -79,7 +79,7 @@ pub(crate) async fn prune(shared: &Arc<Shared>, request: &PruneRequest) -> Resul
             let old = kept.used.elapsed().is_ok_and(|unused| unused >= age);
             old && filters.admit(&of_context(kept))
         };
-        let contexts = tokio::task::spawn_blocking(move || shared.contexts.prune(unused)).await;
+        let contexts = shoal_node_spawn::spawn_blocking(move || shared.contexts.prune(unused)).await;
         let contexts = contexts.map_err(|error| Status::internal(error.to_string()))?;
         records.extend(contexts.iter().map(of_context));
     }

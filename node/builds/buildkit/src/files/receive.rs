@@ -135,7 +135,7 @@ pub(crate) async fn receive(
     let (to_disk, mut from_client) = mpsc::channel::<(usize, Bytes)>(PACKETS);
     let mut sampled = sampled.into_iter();
     let next = move || sampled.next().or_else(|| from_client.blocking_recv());
-    let written = tokio::task::spawn_blocking(move || change.complete(next));
+    let written = shoal_node_spawn::spawn_blocking(move || change.complete(next));
     let asking = request(&out, &wanted);
     let reading = async {
         while left > 0 {
@@ -162,7 +162,7 @@ pub(crate) async fn receive(
     };
     // All files are here: the build does not wait for the client's answer.
     let mut client = incoming.client;
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         if out.send(end).await.is_ok() {
             let _ = client.message().await;
         }
@@ -173,7 +173,7 @@ pub(crate) async fn receive(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
 ) -> Result<T> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = shoal_node_spawn::spawn_blocking(work).await;
     done.map_err(|error| Error::system(error.to_string()))?
         .map_err(|error| Error::system(format!("could not copy the build context: {error}")))
 }

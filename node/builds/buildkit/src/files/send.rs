@@ -32,7 +32,7 @@ pub(crate) async fn send(
 ) -> Result<()> {
     let directory = Arc::new(directory);
     let (listed, lister) = (directory.clone(), out.clone());
-    let listing = tokio::task::spawn_blocking(move || list(&listed, &lister));
+    let listing = shoal_node_spawn::spawn_blocking(move || list(&listed, &lister));
     let mut packets = call.await.map_err(|status| from_client(&status))?.into_inner();
     let sources = listing.await.map_err(|error| Error::system(error.to_string()))?;
     let sources: Arc<FileSources> = Arc::new(sources.map_err(failed)?);
@@ -45,7 +45,7 @@ pub(crate) async fn send(
             Type::Req => {
                 let (directory, sources, out) = (directory.clone(), sources.clone(), out.clone());
                 let sending =
-                    tokio::task::spawn_blocking(move || file(&directory, &sources, packet.id, &out));
+                    shoal_node_spawn::spawn_blocking(move || file(&directory, &sources, packet.id, &out));
                 sending
                     .await
                     .map_err(|error| Error::system(error.to_string()))?

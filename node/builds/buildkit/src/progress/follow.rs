@@ -68,7 +68,7 @@ impl Follow {
             return Ok(None);
         }
         let (file, path) = (self.file.clone(), self.path.clone());
-        let read = tokio::task::spawn_blocking(move || {
+        let read = shoal_node_spawn::spawn_blocking(move || {
             let file = match file.get() {
                 Some(file) => file,
                 None => File::open(path).map(|opened| file.get_or_init(|| opened))?,

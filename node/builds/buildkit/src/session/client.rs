@@ -83,7 +83,7 @@ impl SessionClient {
                 record.set_dockerfile(&name, text.into());
             }
         };
-        if let Err(error) = tokio::task::spawn_blocking(show).await {
+        if let Err(error) = shoal_node_spawn::spawn_blocking(show).await {
             tracing::debug!(%error, "could not get the source file for build warnings");
         }
     }

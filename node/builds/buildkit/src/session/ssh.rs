@@ -19,7 +19,7 @@ pub(super) fn connect(session: Arc<Session>, id: &str) -> DuplexStream {
     let (sender, questions) = mpsc::channel(4);
     let mut request = Request::new(ReceiverStream::new(questions));
     super::describe(&mut request, "buildkit.ssh.id", &[id.to_owned()]);
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         let asking = async move {
             let mut buffer = vec![0; BYTES];
             while let Ok(count @ 1..) = from_user.read(&mut buffer).await {

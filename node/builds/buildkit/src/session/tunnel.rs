@@ -19,7 +19,7 @@ pub(crate) fn tunnel(
     let (near, far) = tokio::io::duplex(BYTES);
     let (from_us, mut to_us) = tokio::io::split(far);
     let mut messages = request.into_inner();
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         while let Ok(Some(message)) = messages.message().await {
             if to_us.write_all(&message.data).await.is_err() {
                 return;

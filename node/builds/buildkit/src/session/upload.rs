@@ -29,7 +29,7 @@ pub(super) async fn pull(session: &Session, id: &str, contexts: &Arc<Contexts>) 
         .into_inner();
     let (sender, receiver) = mpsc::channel(PIECES);
     let contexts = contexts.clone();
-    let unpacked = tokio::task::spawn_blocking(move || unpacked(&contexts, receiver));
+    let unpacked = shoal_node_spawn::spawn_blocking(move || unpacked(&contexts, receiver));
     while let Some(piece) = pieces.message().await.map_err(failed)? {
         if sender.send(Ok(piece.data)).await.is_err() {
             break;

@@ -33,7 +33,7 @@ impl Saver {
         };
         if let Some(journal) = journal {
             let queue = self.0.clone();
-            let writes = tokio::task::spawn_blocking(move || write(journal, &queue));
+            let writes = shoal_node_spawn::spawn_blocking(move || write(journal, &queue));
             let _ = tokio::time::timeout(SAVE_WAIT, writes).await;
         }
     }

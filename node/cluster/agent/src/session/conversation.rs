@@ -146,7 +146,7 @@ impl<'a> Conversation<'a> {
             return;
         };
         let executor = self.session.shared.executor.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let found = match request.tunnel_port {
                 true => executor.probe_tunnel_port().await,
                 false => executor.examine().await,
@@ -196,7 +196,9 @@ impl<'a> Conversation<'a> {
             let network_entries = entries.filter_map(|(key, entry)| Some((key, entry?)));
             networks.replace(network_entries.collect(), message.index);
             self.waiting = Some(Waiting {
-                listing: AbortOnDropHandle::new(tokio::spawn(self.session.worker.clone().list_present())),
+                listing: AbortOnDropHandle::new(shoal_node_spawn::spawn(
+                    self.session.worker.clone().list_present(),
+                )),
                 set: std::mem::take(&mut self.gathered),
                 later: Vec::new(),
             });

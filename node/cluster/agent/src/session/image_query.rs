@@ -10,7 +10,7 @@ use tokio::sync::mpsc::WeakSender;
 /// Responds in the background, and gives up when the manager does.
 pub(super) fn respond(executor: Arc<dyn Executor>, query: ImageQuery, session: WeakSender<FromAgent>) {
     let timeout = Duration::from_millis(query.timeout_ms.into());
-    tokio::spawn(tokio::time::timeout(timeout, async move {
+    shoal_node_spawn::spawn(tokio::time::timeout(timeout, async move {
         let Some(report) = encoded_report(executor.as_ref(), &query).await else {
             return;
         };

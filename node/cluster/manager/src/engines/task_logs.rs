@@ -50,7 +50,7 @@ pub(crate) fn read(
         sink,
         options,
     };
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         tokio::select! {
             biased;
             () = reader.sink.closed() => {}

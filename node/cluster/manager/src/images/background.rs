@@ -52,7 +52,7 @@ pub(crate) async fn run(resolver: &Arc<Resolver>, over: CancellationToken) {
                 continue;
             };
             if running.get(&id).is_none_or(|(of, _)| *of != version) {
-                let job = tokio::spawn(jobs.clone().resolve_version(id.clone(), version));
+                let job = shoal_node_spawn::spawn(jobs.clone().resolve_version(id.clone(), version));
                 running.insert(id, (version, AbortOnDropHandle::new(job)));
             }
         }

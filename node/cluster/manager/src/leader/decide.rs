@@ -95,7 +95,7 @@ async fn decide(view: State, now: Now, mut memory: Memory) -> (Decision, Memory)
     let deciding = move || (step(&view, now, &mut memory, &mut Ids), memory);
     let decided = match inline {
         true => std::panic::catch_unwind(std::panic::AssertUnwindSafe(deciding)).ok(),
-        false => tokio::task::spawn_blocking(deciding).await.ok(),
+        false => shoal_node_spawn::spawn_blocking(deciding).await.ok(),
     };
     decided.unwrap_or_else(|| {
         tracing::error!("internal error: panic in the leader's control loop");

@@ -51,7 +51,7 @@ pub(crate) async fn run(manager: &Arc<Manager>) {
         {
             let key = (moving.id.clone(), moving.epoch);
             let start = || {
-                AbortOnDropHandle::new(tokio::spawn(work::run(
+                AbortOnDropHandle::new(shoal_node_spawn::spawn(work::run(
                     manager.clone(),
                     moving.clone(),
                     turns.clone(),

@@ -39,7 +39,7 @@ impl Dispatcher for Service {
             .map(|a| a.ip().to_string())
             .unwrap_or_default();
         let (out, messages) = mpsc::channel(QUEUE);
-        tokio::spawn(session::run(manager, caller, addr, request.into_inner(), out));
+        shoal_node_spawn::spawn(session::run(manager, caller, addr, request.into_inner(), out));
         Ok(Response::new(ReceiverStream::new(messages)))
     }
 

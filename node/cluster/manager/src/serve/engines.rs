@@ -106,7 +106,7 @@ impl Engines for Service {
             engines::connect(&manager, &wanted).await?
         };
         let (near, answer) = Call::accept(request.into_inner());
-        tokio::spawn(manager.stop.clone().run_until_cancelled_owned(near.splice(far)));
+        shoal_node_spawn::spawn(manager.stop.clone().run_until_cancelled_owned(near.splice(far)));
         Ok(Response::new(answer.map(Ok).boxed()))
     }
 
@@ -122,7 +122,7 @@ impl Engines for Service {
         }
         let (call, answer) = Call::accept(request.into_inner());
         let pipes = self.0.pipes.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             if let Some(pipe) = pipes.accept(call, caller.node.as_str(), &manager.stop).await {
                 manager.serve_http(Box::new(pipe), caller.node.to_string());
             }

@@ -45,7 +45,7 @@ impl Forward for Service {
         let mut far = tunnel::open_for(manager.ledger.peers.channel(&leader.addr)?, Some(&origin)).await?;
         let (mut near, answer) = tunnel::accept(request.into_inner());
         let stop = manager.stop.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
                 // Either side going away ends the other; there is nobody to tell.

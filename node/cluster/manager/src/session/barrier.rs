@@ -35,7 +35,7 @@ impl Barrier {
         let (_, index) = self.read.get_or_insert_with(|| {
             let index = Arc::new(OnceLock::new());
             let read = read_index(manager.clone(), entry.clone(), index.clone());
-            (AbortOnDropHandle::new(tokio::spawn(read)), index)
+            (AbortOnDropHandle::new(shoal_node_spawn::spawn(read)), index)
         });
         index.get().is_some_and(|index| state.applied() >= *index)
     }

@@ -45,7 +45,7 @@ impl Described {
         );
         Self {
             description,
-            _writing: AbortOnDropHandle::new(tokio::spawn(writing)),
+            _writing: AbortOnDropHandle::new(shoal_node_spawn::spawn(writing)),
         }
     }
 }

@@ -146,7 +146,7 @@ async fn check(
         })
     };
     // Planning a large stack would block a thread of the runtime for too long.
-    let checked = tokio::task::spawn_blocking(checked)
+    let checked = shoal_node_spawn::spawn_blocking(checked)
         .await
         .map_err(Error::internal)?;
     let requests = checked.map_err(|error| {

@@ -80,7 +80,7 @@ impl Server {
                 () = async { stopping.cancelled().await; tokio::time::sleep(CLOSE_TIMEOUT).await } => Ok(()),
             }
         };
-        let server = tokio::spawn(async move {
+        let server = shoal_node_spawn::spawn(async move {
             if let (Err(error), ()) = tokio::join!(serving, accepting) {
                 tracing::error!(%error, "cluster listener stopped");
             }
@@ -133,7 +133,7 @@ async fn accept(
         };
         let acceptor = acceptor.clone();
         let (ready, state) = (ready.clone(), state.clone());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             match acceptor.accept(tcp, from).await {
                 // The listener has stopped meanwhile: the connection is dropped with it.
                 Ok((stream, peer)) => drop(ready.send(Ok(Conn::new(stream, peer, &acceptor, state))).await),

@@ -39,7 +39,7 @@ impl Swarm {
         })?;
         tracing::info!(index = state.applied(), "sending a backup of the swarm");
         let (records, stream) = mpsc::channel(RECORDS_AHEAD);
-        tokio::task::spawn_blocking(move || {
+        shoal_node_spawn::spawn_blocking(move || {
             for record in backup::encode(&state, &key) {
                 let record = record.map_err(|e| Error::system(format!("cannot back up the swarm: {e}")));
                 let failed = record.is_err();

@@ -191,7 +191,7 @@ pub(super) fn dial_back(parts: &Inner, stop: CancellationToken) -> OnDialBack {
             return;
         };
         let (stop, acceptor) = (stop.clone(), acceptor.clone());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let call = match within(DIAL_TIMEOUT, Call::dial_back(channel, request.ticket)).await {
                 Ok(call) => call,
                 Err(error) => {

@@ -18,9 +18,9 @@ const LEADERLESS: Duration = Duration::from_secs(5);
 impl Membership {
     /// Monitors this member until it stops, leaves or is removed.
     pub fn follow(self: &Arc<Self>) {
-        tokio::spawn(super::discovery::run(self.clone()));
+        shoal_node_spawn::spawn(super::discovery::run(self.clone()));
         let membership = self.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let mut renewed = membership.credentials.renewed();
             let removed = membership.agent().map(|agent| agent.removed());
             let mut watch = Watch::new();

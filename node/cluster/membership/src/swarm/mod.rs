@@ -223,15 +223,18 @@ impl shoal_api_backend::Swarm for Swarm {
     async fn init(&self, request: InitRequest) -> Result<String> {
         // Continues when the client disconnects: half a membership would be worse.
         let swarm = self.clone();
-        finish(tokio::spawn(
-            async move { swarm.start_cluster(request, None).await },
-        ))
+        finish(shoal_node_spawn::spawn(async move {
+            swarm.start_cluster(request, None).await
+        }))
         .await
     }
 
     async fn join(&self, request: JoinRequest) -> Result<()> {
         let swarm = self.clone();
-        finish(tokio::spawn(async move { swarm.join_cluster(request).await })).await
+        finish(shoal_node_spawn::spawn(async move {
+            swarm.join_cluster(request).await
+        }))
+        .await
     }
 
     async fn leave(&self, force: bool) -> Result<()> {
@@ -244,12 +247,15 @@ impl shoal_api_backend::Swarm for Swarm {
             return Err(Error::unavailable(error::LEAVE_CLOSED_LOG));
         }
         let swarm = self.clone();
-        finish(tokio::spawn(async move { swarm.leave_cluster(force).await })).await
+        finish(shoal_node_spawn::spawn(async move {
+            swarm.leave_cluster(force).await
+        }))
+        .await
     }
 
     async fn unlock(&self, request: UnlockRequest) -> Result<()> {
         let swarm = self.clone();
-        finish(tokio::spawn(async move {
+        finish(shoal_node_spawn::spawn(async move {
             swarm.unlock_manager(&request.unlock_key).await
         }))
         .await
@@ -261,7 +267,10 @@ impl shoal_api_backend::Swarm for Swarm {
 
     async fn restore(&self, request: RestoreSwarm) -> Result<Restored> {
         let swarm = self.clone();
-        finish(tokio::spawn(async move { swarm.restore_cluster(request).await })).await
+        finish(shoal_node_spawn::spawn(async move {
+            swarm.restore_cluster(request).await
+        }))
+        .await
     }
 
     async fn start_replicas(&self, service: &str) -> Result<()> {
@@ -273,7 +282,7 @@ impl shoal_api_backend::Swarm for Swarm {
     async fn take_over(&self) -> Result<()> {
         let membership = self.membership().ok_or_else(|| self.no_membership())?;
         let agent = membership.agent().ok_or_else(|| self.no_membership())?.clone();
-        let taken = tokio::spawn(async move { agent.take_over().await });
+        let taken = shoal_node_spawn::spawn(async move { agent.take_over().await });
         taken
             .await
             .map_err(Error::internal)?

@@ -173,7 +173,7 @@ impl Entry {
     async fn change(&self, work: impl FnOnce(&Path, &Path) -> io::Result<()> + Send + 'static) -> Result<()> {
         let dir = self.journal.dir.clone();
         let path = dir.join(format!("{}.json", self.id));
-        let done = tokio::task::spawn_blocking(move || work(&dir, &path)).await;
+        let done = shoal_node_spawn::spawn_blocking(move || work(&dir, &path)).await;
         done.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| {
             let dir = self.journal.dir.display();
             Error::system(format!("could not record the move in {dir}: {error}"))

@@ -119,7 +119,7 @@ pub(crate) async fn begin(
     let (report, outcome) = oneshot::channel();
     let mut moving = Move::new(source, target, entry, record);
     moving.steps = Some(steps);
-    tokio::spawn(async move {
+    shoal_node_spawn::spawn(async move {
         moving.failure = moving.transfer(&survey).await.err();
         // A pass that hangs would keep a volume in use. After a success the stopped container has priority.
         if moving.failure.is_some() {
@@ -156,7 +156,7 @@ pub(crate) fn resume(journal: &Journal, engines: &Arc<dyn Engines>) {
     for (entry, record) in journal.unfinished() {
         let source = Client::new(engines, (&record.source).into());
         let target = Client::new(engines, (&record.target).into());
-        tokio::spawn(Move::new(source, target, entry, record).settle_eventually());
+        shoal_node_spawn::spawn(Move::new(source, target, entry, record).settle_eventually());
     }
 }
 

@@ -292,7 +292,7 @@ fn a_mirror_notices_every_change_of_a_quiet_file() {
 }
 
 #[test]
-#[ignore = "needs XFS and Btrfs: tests/run long points"]
+#[ignore = "needs XFS and Btrfs"]
 fn clones_keep_the_instant_of_their_capture() {
     for file_system in ["xfs", "btrfs"] {
         let disk = directory();

@@ -49,7 +49,7 @@ impl Exchange {
     pub fn read(self: &Arc<Self>, ask: Ask) -> mpsc::Receiver<Result<Piece>> {
         let (to, pieces) = mpsc::channel(AHEAD);
         let this = self.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let failed = tokio::select! {
                 () = to.closed() => return,
                 sent = this.send(ask, &to) => sent.err(),

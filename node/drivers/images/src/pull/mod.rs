@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use download::{Download, Upstream};
+use futures_util::future::BoxFuture;
 use resolve::Resolved;
 use shoal_api_types::auth::AuthConfig;
 use shoal_node_core_image::manifest::Descriptor;
@@ -121,111 +122,114 @@ impl Images {
         Ok(pulled)
     }
 
-    async fn pull_one(
-        &self,
-        name: &Reference,
+    // Boxed, so that it is compiled here instead of in each calling crate.
+    fn pull_one<'a>(
+        &'a self,
+        name: &'a Reference,
         platform: Option<Platform>,
         auth: Option<AuthConfig>,
         purpose: Purpose,
-        sink: &Sink,
-    ) -> Result<Pulled> {
-        let which = name.tag_or_digest().to_owned();
-        let mut lease = Lease::building(&self.store);
-        let source = self
-            .source(name, &which, platform.clone(), auth.clone(), &mut lease)
-            .await?;
-        if let (Purpose::User, Some(wanted), Source::Found(_, found)) = (purpose, &platform, &source)
-            && found.index.is_none()
-            && !wanted.accepts(&found.image.config.platform())
-        {
-            let own = found.image.config.platform();
-            return Err(lookup::other_platform(&name.familiar(), &own, wanted));
-        }
-        sink.status(&which, format!("Pulling from {}", name.path())).await;
-        let (session, found) = match source {
-            Source::Found(session, found) => (session, *found),
-            Source::Current(digest) => {
-                lease.done();
-                sink.status("", format!("Digest: {digest}")).await;
-                return Ok(Pulled {
-                    image: name.with_digest(digest).to_string(),
-                    is_new: false,
-                });
+        sink: &'a Sink,
+    ) -> BoxFuture<'a, Result<Pulled>> {
+        Box::pin(async move {
+            let which = name.tag_or_digest().to_owned();
+            let mut lease = Lease::building(&self.store);
+            let source = self
+                .source(name, &which, platform.clone(), auth.clone(), &mut lease)
+                .await?;
+            if let (Purpose::User, Some(wanted), Source::Found(_, found)) = (purpose, &platform, &source)
+                && found.index.is_none()
+                && !wanted.accepts(&found.image.config.platform())
+            {
+                let own = found.image.config.platform();
+                return Err(lookup::other_platform(&name.familiar(), &own, wanted));
             }
-        };
-        let Resolved {
-            image,
-            digest,
-            index,
-            attestations,
-        } = found;
+            sink.status(&which, format!("Pulling from {}", name.path())).await;
+            let (session, found) = match source {
+                Source::Found(session, found) => (session, *found),
+                Source::Current(digest) => {
+                    lease.done();
+                    sink.status("", format!("Digest: {digest}")).await;
+                    return Ok(Pulled {
+                        image: name.with_digest(digest).to_string(),
+                        is_new: false,
+                    });
+                }
+            };
+            let Resolved {
+                image,
+                digest,
+                index,
+                attestations,
+            } = found;
 
-        let id = image.id.clone();
-        let pulled = id.to_string();
-        let named = match purpose {
-            Purpose::Base { tag } if !tag || !Platform::machine().accepts(&image.config.platform()) => {
-                name.with_digest(digest.clone())
+            let id = image.id.clone();
+            let pulled = id.to_string();
+            let named = match purpose {
+                Purpose::Base { tag } if !tag || !Platform::machine().accepts(&image.config.platform()) => {
+                    name.with_digest(digest.clone())
+                }
+                _ => name.clone(),
+            };
+            for layer in &image.layers {
+                self.store.known.add_repository(&layer.digest, &name.repository());
             }
-            _ => name.clone(),
-        };
-        for layer in &image.layers {
-            self.store.known.add_repository(&layer.digest, &name.repository());
-        }
-        let fetch = Arc::new(Download {
-            images: self.clone(),
-            upstream: session.is_mirror().then(|| Arc::new(Upstream::new(name, auth))),
-            session: Arc::new(session),
-            sink: sink.clone(),
-        });
-        for listed in attestations {
-            // The image is worth having without what is said of it.
-            if let Err(error) = self.attest(&fetch, &listed, &mut lease).await {
-                tracing::warn!(
-                    "could not pull attestation {} of {}: {error}",
-                    listed.digest,
-                    name
-                );
+            let fetch = Arc::new(Download {
+                images: self.clone(),
+                upstream: session.is_mirror().then(|| Arc::new(Upstream::new(name, auth))),
+                session: Arc::new(session),
+                sink: sink.clone(),
+            });
+            for listed in attestations {
+                // The image is worth having without what is said of it.
+                if let Err(error) = self.attest(&fetch, &listed, &mut lease).await {
+                    tracing::warn!(
+                        "could not pull attestation {} of {}: {error}",
+                        listed.digest,
+                        name
+                    );
+                }
             }
-        }
-        let names = Names {
-            names: names(&named, &digest)?,
-            index,
-            origin: Origin::Pulled,
-            confirmed: true,
-        };
-        let (given, for_task) = (names.clone(), self.shared_pull.is_some());
-        let present = self.blocking(move |store| {
-            store.known.save();
-            // A copy by id takes the registry's manifest, so that other nodes can copy it by digest.
-            let is_copy = for_task && store.view().meanings_of(&id).next().is_none();
-            if is_copy || !store.view().images.contains_key(&id) {
-                return Ok(false);
+            let names = Names {
+                names: names(&named, &digest)?,
+                index,
+                origin: Origin::Pulled,
+                confirmed: true,
+            };
+            let (given, for_task) = (names.clone(), self.shared_pull.is_some());
+            let present = self.blocking(move |store| {
+                store.known.save();
+                // A copy by id takes the registry's manifest, so that other nodes can copy it by digest.
+                let is_copy = for_task && store.view().meanings_of(&id).next().is_none();
+                if is_copy || !store.view().images.contains_key(&id) {
+                    return Ok(false);
+                }
+                store.sync_blobs()?;
+                if store.is_named(&id, &given) {
+                    // Statements may have come that were not here before.
+                    let learnt = given.index.as_ref().map(|index| store.learn(index));
+                    return learnt.transpose().map(|_| true);
+                }
+                match store.name(&id, &given) {
+                    // Somebody has just removed it.
+                    Err(Error::NotFound(_)) => Ok(false),
+                    other => other.map(|_| true),
+                }
+            });
+            let present = present.await?;
+            if !present {
+                if let Some(shared) = &self.shared_pull {
+                    shared.join(&image).await;
+                }
+                let report = Report::Pull(sink.clone());
+                self.install(&mut lease, image, names, fetch, report).await?;
             }
-            store.sync_blobs()?;
-            if store.is_named(&id, &given) {
-                // Statements may have come that were not here before.
-                let learnt = given.index.as_ref().map(|index| store.learn(index));
-                return learnt.transpose().map(|_| true);
-            }
-            match store.name(&id, &given) {
-                // Somebody has just removed it.
-                Err(Error::NotFound(_)) => Ok(false),
-                other => other.map(|_| true),
-            }
-        });
-        let present = present.await?;
-        if !present {
-            if let Some(shared) = &self.shared_pull {
-                shared.join(&image).await;
-            }
-            let report = Report::Pull(sink.clone());
-            self.install(&mut lease, image, names, fetch, report).await?;
-        }
-        lease.done();
-        sink.status("", format!("Digest: {digest}")).await;
-        Ok(Pulled {
-            image: pulled,
-            is_new: !present,
+            lease.done();
+            sink.status("", format!("Digest: {digest}")).await;
+            Ok(Pulled {
+                image: pulled,
+                is_new: !present,
+            })
         })
     }
 

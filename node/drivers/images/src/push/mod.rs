@@ -10,6 +10,7 @@ pub(super) mod plan;
 use std::sync::Arc;
 
 use blob::Upload;
+use futures_util::future::BoxFuture;
 use plan::{Text, Uploads};
 use serde_json::json;
 use shoal_api_types::auth::AuthConfig;
@@ -77,103 +78,107 @@ impl Images {
         }
     }
 
-    async fn push_one(
-        &self,
-        session: &Arc<Session>,
-        name: &Reference,
-        platform: Option<&Platform>,
-        sink: &Sink,
-    ) -> Result<()> {
-        let (wanted, for_platform) = (name.clone(), platform.cloned());
-        let full_name = name.to_string();
-        let tagged = self.store.view().references.tags.get(&full_name).cloned();
-        let mut lease = Lease::reading(&self.store);
-        let (plan, lease) = self
-            .blocking(move |store| {
-                let plan = Uploads::make(store, &mut lease, &wanted, for_platform.as_ref())?;
-                Ok((plan, lease))
+    // Boxed, so that it is compiled here instead of in each calling crate.
+    fn push_one<'a>(
+        &'a self,
+        session: &'a Arc<Session>,
+        name: &'a Reference,
+        platform: Option<&'a Platform>,
+        sink: &'a Sink,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let (wanted, for_platform) = (name.clone(), platform.cloned());
+            let full_name = name.to_string();
+            let tagged = self.store.view().references.tags.get(&full_name).cloned();
+            let mut lease = Lease::reading(&self.store);
+            let (plan, lease) = self
+                .blocking(move |store| {
+                    let plan = Uploads::make(store, &mut lease, &wanted, for_platform.as_ref())?;
+                    Ok((plan, lease))
+                })
+                .await?;
+            let plan = self.complete(session, plan, sink).await?;
+            for content in plan.contents.iter().filter(|content| !content.silent) {
+                sink.status(&content.label, "Preparing").await;
+            }
+            let mut jobs = JoinSet::new();
+            for (at, content) in plan.contents.iter().cloned().enumerate() {
+                let upload = Upload {
+                    images: self.clone(),
+                    session: session.clone(),
+                    repository: name.clone(),
+                    sink: if content.silent {
+                        Sink::none()
+                    } else {
+                        sink.clone()
+                    },
+                };
+                jobs.spawn(async move { (at, upload.run(content).await) });
+            }
+            let mut sent: Vec<Option<Descriptor>> = vec![None; plan.contents.len()];
+            while let Some(done) = jobs.join_next().await {
+                let (at, result) = done.map_err(|e| Error::Unreachable(e.to_string()))?;
+                sent[at] = Some(result?);
+            }
+            let top = match plan.text {
+                Text::Ready { documents, top } => {
+                    for (descriptor, text) in &documents {
+                        session
+                            .put_manifest(descriptor.digest.as_str(), descriptor, text)
+                            .await?;
+                    }
+                    let tag = name.tag().unwrap_or_default();
+                    session.put_manifest(tag, &top.0, &top.1).await?;
+                    top.0
+                }
+                Text::Made {
+                    id,
+                    config,
+                    annotations,
+                } => {
+                    let layers: Vec<Descriptor> = sent
+                        .into_iter()
+                        .flatten()
+                        .filter(|blob| blob.digest != id)
+                        .collect();
+                    self.push_made(session, name, &config, &layers, &annotations)
+                        .await?
+                }
+            };
+            let id = plan.id;
+            let names = Names {
+                names: vec![name.with_digest(top.digest.clone())],
+                index: plan.index,
+                origin: Origin::Pushed,
+                confirmed: true,
+            };
+            self.blocking(move |store| {
+                let _lease = lease;
+                store.known.save();
+                store.name(&id, &names)?;
+                store.rename(|references| {
+                    // A build that took the tag during the push is not pushed.
+                    let same = |now: &&mut Tagged| {
+                        tagged.is_some_and(|old| old.id == now.id && old.index == now.index)
+                    };
+                    if let Some(now) = references.tags.get_mut(&full_name).filter(same) {
+                        now.origin = Some(Origin::Pushed);
+                        // Pushing a task's copy supersedes the build that it was copied from.
+                        if std::mem::take(&mut now.copied) {
+                            now.at = crate::images::now();
+                        }
+                    }
+                    Ok(())
+                })
             })
             .await?;
-        let plan = self.complete(session, plan, sink).await?;
-        for content in plan.contents.iter().filter(|content| !content.silent) {
-            sink.status(&content.label, "Preparing").await;
-        }
-        let mut jobs = JoinSet::new();
-        for (at, content) in plan.contents.iter().cloned().enumerate() {
-            let upload = Upload {
-                images: self.clone(),
-                session: session.clone(),
-                repository: name.clone(),
-                sink: if content.silent {
-                    Sink::none()
-                } else {
-                    sink.clone()
-                },
-            };
-            jobs.spawn(async move { (at, upload.run(content).await) });
-        }
-        let mut sent: Vec<Option<Descriptor>> = vec![None; plan.contents.len()];
-        while let Some(done) = jobs.join_next().await {
-            let (at, result) = done.map_err(|e| Error::Unreachable(e.to_string()))?;
-            sent[at] = Some(result?);
-        }
-        let top = match plan.text {
-            Text::Ready { documents, top } => {
-                for (descriptor, text) in &documents {
-                    session
-                        .put_manifest(descriptor.digest.as_str(), descriptor, text)
-                        .await?;
-                }
-                let tag = name.tag().unwrap_or_default();
-                session.put_manifest(tag, &top.0, &top.1).await?;
-                top.0
-            }
-            Text::Made {
-                id,
-                config,
-                annotations,
-            } => {
-                let layers: Vec<Descriptor> = sent
-                    .into_iter()
-                    .flatten()
-                    .filter(|blob| blob.digest != id)
-                    .collect();
-                self.push_made(session, name, &config, &layers, &annotations)
-                    .await?
-            }
-        };
-        let id = plan.id;
-        let names = Names {
-            names: vec![name.with_digest(top.digest.clone())],
-            index: plan.index,
-            origin: Origin::Pushed,
-            confirmed: true,
-        };
-        self.blocking(move |store| {
-            let _lease = lease;
-            store.known.save();
-            store.name(&id, &names)?;
-            store.rename(|references| {
-                // A build that took the tag during the push is not pushed.
-                let same =
-                    |now: &&mut Tagged| tagged.is_some_and(|old| old.id == now.id && old.index == now.index);
-                if let Some(now) = references.tags.get_mut(&full_name).filter(same) {
-                    now.origin = Some(Origin::Pushed);
-                    // Pushing a task's copy supersedes the build that it was copied from.
-                    if std::mem::take(&mut now.copied) {
-                        now.at = crate::images::now();
-                    }
-                }
-                Ok(())
-            })
+            let tag = name.tag().unwrap_or_default();
+            sink.status("", format!("{tag}: digest: {} size: {}", top.digest, top.size))
+                .await;
+            sink.aux(json!({"Tag": tag, "Digest": top.digest.as_str(), "Size": top.size}))
+                .await;
+            Ok(())
         })
-        .await?;
-        let tag = name.tag().unwrap_or_default();
-        sink.status("", format!("{tag}: digest: {} size: {}", top.digest, top.size))
-            .await;
-        sink.aux(json!({"Tag": tag, "Digest": top.digest.as_str(), "Size": top.size}))
-            .await;
-        Ok(())
     }
 
     /// A manifest made for what was packed: OCI's, or Docker's for a registry that knows no other.

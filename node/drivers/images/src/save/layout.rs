@@ -36,7 +36,7 @@ pub(crate) fn archive(
     entries: impl FnOnce(&ImageStore) -> Result<Vec<ArchiveEntry>> + Send + 'static,
 ) -> impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static {
     let (mut writer, reader) = bridge::writer();
-    tokio::task::spawn_blocking(move || {
+    shoal_node_spawn::spawn_blocking(move || {
         let done = entries(&store).and_then(|entries| write(&store, &mut writer, entries));
         drop(lease);
         if let Err(error) = done.and_then(|()| writer.flush().map_err(broken)) {

@@ -128,7 +128,7 @@ impl Relay {
                 Some(Found::File(file, there)) => {
                     let at = self.at;
                     let read = move || read_block(None, &file, at, there, direct);
-                    let read = tokio::task::spawn_blocking(read).await;
+                    let read = shoal_node_spawn::spawn_blocking(read).await;
                     self.block = Some(Arc::new(read.map_err(io::Error::other)??));
                 }
             }

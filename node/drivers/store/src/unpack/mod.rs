@@ -62,11 +62,22 @@ pub fn layer(
     hashed: bool,
     report: impl FnMut(u64) + Send,
 ) -> Result<Applied> {
-    let source = Reported {
+    let mut source = Reported {
         source,
         count: 0,
         report,
     };
+    unpack_reported(&mut source, target, limits, cache, hashed)
+}
+
+/// Not generic, so that the threads and the archive's reader are compiled once.
+fn unpack_reported(
+    source: &mut (dyn BufRead + Send),
+    target: &Path,
+    limits: Limits,
+    cache: &CacheBudget,
+    hashed: bool,
+) -> Result<Applied> {
     let done = pipe::run(source, limits.bytes, hashed, |mut plain| {
         let made = apply::archive(&mut plain, target, limits, cache)?;
         // The DiffID covers what follows the archive's end mark too.

@@ -20,7 +20,7 @@ impl Containers {
     /// Goes on to its end when the client goes away: nothing stays paused.
     pub async fn commit(&self, request: CommitContainer) -> Result<String> {
         let this = self.clone();
-        match tokio::spawn(async move { this.commit_now(request).await }).await {
+        match shoal_node_spawn::spawn(async move { this.commit_now(request).await }).await {
             Ok(done) => done,
             Err(e) => Err(failed("run a background task", e)),
         }

@@ -198,7 +198,7 @@ fn plugin_stream(handle: &Handle, options: Logs, records: Records) -> BoxStream<
 /// A follower reads to the end of the log once the present run is over, as with Docker: Compose follows each run anew, and would
 /// show the lines of the next one twice.
 fn stop_with(handle: &Handle, stop: Stop) -> AbortHandle {
-    tokio::spawn(run_ended(handle).map(move |()| stop.stop())).abort_handle()
+    shoal_node_spawn::spawn(run_ended(handle).map(move |()| stop.stop())).abort_handle()
 }
 
 fn run_ended(handle: &Handle) -> impl Future<Output = ()> + Send + use<> {

@@ -100,7 +100,7 @@ impl Execs {
         self.table.set(id, State::Running(exec.clone()));
         let (this, id, container) = (self.clone(), id.to_string(), container.to_string());
         let (noted, told) = oneshot::channel();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let exit = exec.exited().await;
             this.table.ended(&id, exit.code, exec.pid);
             let _ = noted.send(());
@@ -193,7 +193,7 @@ impl Execs {
     fn hanging_up(&self, id: &str, stream: Box<dyn api::Duplex>) -> Box<dyn api::Duplex> {
         let (stream, ended) = input_end::watch(stream);
         let (this, id) = (self.clone(), id.to_owned());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let _ = ended.await;
             let Some(Entry {
                 container,

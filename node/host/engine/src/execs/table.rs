@@ -171,7 +171,7 @@ impl Table {
     /// Notes the end of a running exec when it comes.
     pub fn watch(&self, id: String) {
         let table = self.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             let Some(Entry {
                 state: State::Running(handle),
                 ..

@@ -142,7 +142,7 @@ impl ImagesService {
     /// Looks after the disk until it is dropped.
     pub(crate) fn collect_images(&self, settings: Settings) -> Collecting {
         let this = self.clone();
-        let task = tokio::spawn(async move {
+        let task = shoal_node_spawn::spawn(async move {
             loop {
                 let _ = tokio::time::timeout(settings.get().images.every, this.arrivals.notified()).await;
                 let policy = settings.get().images.policy;

@@ -107,7 +107,7 @@ impl Starter {
             let (registry, record) = (registry.clone(), record.clone());
             let endpoints = run.endpoints.clone();
             let moved = move || links::moved(&registry, &record, &endpoints);
-            let _ = tokio::task::spawn_blocking(moved).await;
+            let _ = shoal_node_spawn::spawn_blocking(moved).await;
         }
         Ok(started)
     }

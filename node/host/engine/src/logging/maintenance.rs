@@ -114,7 +114,7 @@ impl Maintenance {
         let mut heard = shim.log();
         // What a daemon before this one has left.
         let mut seen = (u64::MAX, shim.log_told());
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             loop {
                 let now = *heard.borrow_and_update();
                 if let Some(path) = &compress

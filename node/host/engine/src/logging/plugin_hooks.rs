@@ -132,7 +132,7 @@ impl Maintenance {
 /// Waits until the plugin has every record that is in the log now, and the session of an ended run is stopped.
 async fn delivered(deliveries: &Deliveries, id: &str, path: PathBuf, is_running: bool) -> io::Result<()> {
     let log = path.clone();
-    let last = tokio::task::spawn_blocking(move || last_record(&log)).await??;
+    let last = shoal_node_spawn::spawn_blocking(move || last_record(&log)).await??;
     while deliveries.control(id).is_some() && !(is_running && Progress::open(&path)?.sent() >= last) {
         sleep(POLL).await;
     }

@@ -115,7 +115,7 @@ impl Pods {
         let _ = exec.signal(9).await;
         let (containers, id, leader) = (self.containers.clone(), container.id().to_owned(), exec.pid);
         let kill = move || execs::kill_session(leader, || containers.process_ids(&id).unwrap_or_default());
-        let _ = tokio::task::spawn_blocking(kill).await;
+        let _ = shoal_node_spawn::spawn_blocking(kill).await;
     }
 
     /// `None` unless the container is running. Blocks.

@@ -58,7 +58,7 @@ impl Steps {
         let cancel = cancel.child_token();
         let _dropped = cancel.clone().drop_guard();
         let runner = self.0.clone();
-        match tokio::spawn(async move { runner.run(step, output, &cancel).await }).await {
+        match shoal_node_spawn::spawn(async move { runner.run(step, output, &cancel).await }).await {
             Ok(ended) => ended,
             Err(e) => Err(system(format!("the task of a build step failed: {e}"))),
         }

@@ -109,7 +109,7 @@ impl crate::NetworkTable {
         let inner = self.inner.clone();
         let wait = move |timeout| inner.drivers.journal.wait(None, timeout);
         if !wait(Duration::ZERO) {
-            let _ = tokio::task::spawn_blocking(move || wait(SHUTDOWN_TIMEOUT)).await;
+            let _ = shoal_node_spawn::spawn_blocking(move || wait(SHUTDOWN_TIMEOUT)).await;
         }
     }
 }

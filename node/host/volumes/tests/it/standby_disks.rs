@@ -117,7 +117,7 @@ fn work(
 }
 
 #[test]
-#[ignore = "needs root and a loop device: tests/run long copies"]
+#[ignore = "needs root and a loop device"]
 fn a_power_cut_leaves_the_last_committed_point() {
     const MOUNT: &str = "mount -o loop,commit=300 disk volumes";
     let (mut span, mut found) = (Duration::from_millis(100), [0; 5]);

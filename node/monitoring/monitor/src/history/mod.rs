@@ -56,7 +56,7 @@ impl History {
             let (_recording, cancelled) = mpsc::channel();
             let (history, containers) = (self.clone(), containers.clone());
             let sample = move || history.sample_while_any_runs(&containers, &cancelled);
-            if let Err(error) = tokio::task::spawn_blocking(sample).await {
+            if let Err(error) = shoal_node_spawn::spawn_blocking(sample).await {
                 tracing::warn!(%error, "could not sample the containers' resource usage");
             }
         }

@@ -41,7 +41,7 @@ impl Actor {
         let (dir, run_dir) = (self.dir.clone(), self.run_dir.clone());
         let trash = self.services.directories.tmp.join(format!("gone-{id}"));
         let (logs, record) = (self.services.logs.clone(), self.record.clone());
-        let cleared = tokio::task::spawn_blocking(move || {
+        let cleared = shoal_node_spawn::spawn_blocking(move || {
             logs.remove(&record, &dir);
             clear(&dir, &run_dir, &trash)
         })

@@ -41,7 +41,7 @@ impl Actor {
                 if self.services.networks().has_plugin_cleanup() {
                     let (networks, record) = (self.services.networks().clone(), self.record.clone());
                     let wait = move || networks.wait_for_plugins_of(record.endpoint_request());
-                    let _ = tokio::task::spawn_blocking(wait).await;
+                    let _ = shoal_node_spawn::spawn_blocking(wait).await;
                 }
                 None
             }

@@ -144,7 +144,7 @@ impl Actor {
             // A killed shim leaves its cgroup, with any processes that outlived the first.
             let (groups, record) = (self.services.groups.clone(), self.record.clone());
             let clear = move || groups.clear(&record.host.resources.cgroup_parent, &record.id);
-            let _ = tokio::task::spawn_blocking(clear).await;
+            let _ = shoal_node_spawn::spawn_blocking(clear).await;
         }
         let input = lifecycle::Input::Exited {
             exit_code: exit.code,

@@ -154,7 +154,7 @@ pub(super) fn start(
             due = None;
         }
     };
-    Some(tokio::spawn(task).abort_handle())
+    Some(shoal_node_spawn::spawn(task).abort_handle())
 }
 
 async fn probe(

@@ -59,7 +59,7 @@ pub fn spawn(services: &Arc<Services>, stored: Stored) -> Handle {
         retry_save_at: None,
         unsaved,
     };
-    tokio::spawn(may_block(actor.serve(receiver)));
+    shoal_node_spawn::spawn(may_block(actor.serve(receiver)));
     Handle {
         inner: Arc::new(inner),
     }

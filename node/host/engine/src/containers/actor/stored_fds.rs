@@ -31,8 +31,8 @@ impl Actor {
         let Some(process) = &self.process else { return };
         let (shim, id) = (process.shim.clone(), self.record.id.clone());
         let networks = self.services.networks().clone();
-        tokio::spawn(async move {
-            match tokio::task::spawn_blocking(move || networks.tunnel_key()).await {
+        shoal_node_spawn::spawn(async move {
+            match shoal_node_spawn::spawn_blocking(move || networks.tunnel_key()).await {
                 Ok(Ok(Some(key))) => store(shim, id, TUNNEL_KEY, vec![key]).await,
                 Ok(Err(error)) => {
                     tracing::warn!(id, %error, "could not store the tunnel's key in a task's shim")
@@ -64,7 +64,7 @@ impl Actor {
         let Some(process) = self.process.as_ref().filter(|_| !fds.is_empty()) else {
             return;
         };
-        tokio::spawn(store(process.shim.clone(), self.record.id.clone(), name, fds));
+        shoal_node_spawn::spawn(store(process.shim.clone(), self.record.id.clone(), name, fds));
     }
 }
 

@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 impl Containers {
     pub async fn recreate(&self, reference: &str) -> Result<CreateResponse> {
         let (this, old) = (self.clone(), self.get(reference)?);
-        let done = tokio::spawn(async move { this.replace(&old).await })
+        let done = shoal_node_spawn::spawn(async move { this.replace(&old).await })
             .await
             .map_err(internal)?;
         done.map_err(|error| error.context(format!("could not recreate container {reference}")))

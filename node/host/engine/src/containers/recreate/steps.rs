@@ -30,7 +30,7 @@ impl Containers {
 
     pub(super) fn settle_in_background(&self, journal: Recreate) {
         let this = self.clone();
-        tokio::spawn(async move {
+        shoal_node_spawn::spawn(async move {
             while let Err(error) = this.settle(&journal).await {
                 tracing::warn!(id = journal.old, %error, "could not finish the recreate of a container; retrying");
                 tokio::time::sleep(RETRY_INTERVAL).await;
