@@ -29,12 +29,7 @@ jobs:
           path: ${{ env.SHOAL_CACHE }}/rocksdb-*
           key: rocksdb-${{ hashFiles('Cargo.lock') }}
           restore-keys: rocksdb-
-      - uses: actions/cache@v6
-        with:
-          path: ${{ env.SHOAL_CACHE }}/tools/cargo-*
-          key: cargo-tools-${{ hashFiles('tests/runner/checks.sh', 'tests/dependencies') }}
       - run: rustup component add clippy rustfmt
-      - run: rustup target add aarch64-apple-darwin x86_64-pc-windows-msvc
       # Ubuntu restricts the user namespaces that the rootless tests need. A privileged container can change the host's setting.
       - run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Runs Rust tests for the parts. Cargo alone succeeds when a filter selects nothing.
+# Runs Rust tests for parts and scripts. Cargo alone succeeds when a filter selects nothing.
 
 . tests/runner/build.sh
 

@@ -4,6 +4,7 @@
 
 . tests/long/cargo.sh
 . tests/long/setup.sh
+. tests/full/fixtures.sh
 
 # Kills the leader's daemon 20 times, and every daemon 100 times under load.
 part_rounds() {
@@ -26,31 +27,13 @@ part_managers() {
 # Checks the histories of 8 clients on 3 and on 5 managers, under each of seven faults (SHOAL_FAULT_SECONDS=60 for each).
 part_linearizable() { SHOAL_FAULT_SECONDS=${SHOAL_FAULT_SECONDS:-60} cargo_test tests/cluster linearizable; }
 
-# Mixes this build and the previous release in one cluster, with upgrades and downgrades.
-part_builds() {
-  use_previous_release
-  cargo_test tests/cluster --ignored mixed_builds
-}
-
-# Does the same with 0.3.0, which lacks features that the cluster must then refuse.
-part_older-builds() { previous_release=35de54590e9b7c3a07ea26942cc5b69c06c39249 SHOAL_EARLIER='' part_builds; }
-
-# Stalls, cuts off, stops and upgrades daemons under HTTP load, and partitions an at-most-once service (SHOAL_ROUNDS=50).
-part_failures() {
-  use_previous_release
-  SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failures:: visitors_leave_a_node managers_behind_nat a_lost_key_file
-}
-
-# Cuts each stream by a restart and by a kill: with both clients, locally, over ssh and through another node.
-part_streams() {
-  cargo_test tests/cluster --include-ignored no_cut_stream_succeeds
-}
+# Cuts off and restarts the node of an at-most-once service (SHOAL_ROUNDS=50).
+part_failures() { SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster failures::at_most_once; }
 
 # Kills and partitions the owner, the standby and the leader of a service with automatic failover (SHOAL_FAILOVERS=50, SHOAL_SEED).
 part_failover() {
-  use_previous_release
   use_fresh_seed
-  SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failover::
+  SHOAL_FAILOVERS=${SHOAL_FAILOVERS:-50} cargo_test tests/cluster failover::random
 }
 
 # Breaks a node's network, and cuts the node off for a minute.
@@ -97,20 +80,17 @@ part_postgres() {
   cargo_test tests/cluster --ignored replica_move::postgres
 }
 
-# Recovers PostgreSQL, MariaDB and SQLite from points taken under writes (SHOAL_ROUNDS=20), on ext4 and on XFS. Checks clones of
-# random trees on XFS and Btrfs.
+# Recovers PostgreSQL, MariaDB and SQLite from points taken under writes (SHOAL_ROUNDS=20), on ext4 and on XFS.
 part_points() {
-  packages xfsprogs btrfs-progs
-  SHOAL_TEST_DATABASES=$(postgres_image databases)
-  export SHOAL_TEST_DATABASES
-  cargo_test node/drivers/archive --ignored clones_keep
-  cargo_test tests/cluster --ignored --test-threads=1 points::databases
+  use_file_systems
+  use_databases_image
+  SHOAL_ROUNDS=${SHOAL_ROUNDS:-20} cargo_test tests/cluster --ignored --test-threads=1 points::databases
 }
 
 # Measures the freezes of a standby's points on ext4 and XFS, with busy files (SHOAL_BUSY_MB=1024,10240) and with small ones
 # (SHOAL_SMALL_FILES=100000). Needs twice the largest size on disk.
 part_freezes() {
-  packages xfsprogs
+  use_file_systems
   use_release_build
   cargo_test tests/cluster --ignored points::times
 }
@@ -162,106 +142,23 @@ part_versions() {
   SHOAL_IMAGE_ROUNDS=${SHOAL_IMAGE_ROUNDS:-200} cargo_test tests/cluster image_rounds
 }
 
-# Runs deploy/examples/shop under Compose and on three nodes, failed and interrupted deploys (SHOAL_DEPLOYS=12), a project folder
-# deployed over ssh, and the oldest and newest Compose. Uses SHOAL_RELEASE if it is set. Needs micromamba.
+# Interrupts deploys (SHOAL_DEPLOYS=12), and measures a second deploy of deploy/examples/shop. Uses SHOAL_RELEASE if it is set.
 part_stacks() {
-  local age
-  require_micromamba
-  install_sshd
   use_postgres_image
-  use_postgres_18_image
-  SHOAL_ROUNDS=${SHOAL_DEPLOYS:-12} SHOAL_TEST_BIN=${SHOAL_RELEASE:-$SHOAL_TEST_BIN} \
-    cargo_test tests/cluster --ignored --test-threads=1 --skip=mixed_builds --skip=recovery:: --skip=https:: compose::
-  fetch_clients "$tools/clients"
-  for age in oldest newest; do
-    export SHOAL_TEST_COMPOSE=$tools/clients/$age/docker-compose
-    cargo_test cli
-    cargo_test tests/cluster compose::
-  done
+  export SHOAL_ROUNDS=${SHOAL_DEPLOYS:-12} SHOAL_TEST_BIN=${SHOAL_RELEASE:-$SHOAL_TEST_BIN}
+  cargo_test tests/cluster --include-ignored --test-threads=1 an_interrupted_deploy_is_finished a_second_deploy_takes_under
 }
 
-# Orders certificates from Pebble: for deploy/examples/shop, with killed leaders, after a restore, in renewals (SHOAL_RENEWALS=5),
-# for 1,000 names, after a change of DNS, and for a service that mounts its own.
-part_certificates() {
-  use_postgres_image
-  cargo_test tests/cluster --ignored --test-threads=1 --skip=suggested_window certificates:: compose::https::
-  local newer
-  newer=$(unpacked pebble sid newer-pebble usr/bin/pebble -h)
-  # The newer DNS server has other options.
-  cp "$SHOAL_TEST_PEBBLE-challtestsrv" "$newer-challtestsrv"
-  SHOAL_TEST_PEBBLE=$newer cargo_test tests/cluster --ignored suggested_window
-}
-
-# Recovers deploy/examples/shop from an S3 server after all nodes are lost, follows the tutorial, and runs backups against failing targets.
-# Needs micromamba.
-part_recovery() {
-  install_from_conda seaweedfs weed
-  use_postgres_image
-  SHOAL_TEST_SEAWEEDFS=$tools/seaweedfs/bin/weed \
-    cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: tutorial:: backup_jobs:: only_its_approved_jobs
-}
-
-# Backs up, lists, restores and recovers the data of stacks, also with failing disks and killed daemons.
-part_data() {
-  use_previous_release
-  use_postgres_image
-  cargo_test tests/cluster --ignored --skip=::data:: data::
-}
+# Renews certificates of two minutes under load (SHOAL_RENEWALS=5).
+part_certificates() { SHOAL_RENEWALS=${SHOAL_RENEWALS:-5} cargo_test tests/cluster certificates_of_two_minutes; }
 
 # Checks that sequences of deploys, drains, moves, restores, prunes and outages on three nodes lose no record, and that `shoal status`
 # reports a visitor's outages (SHOAL_SEQUENCES=40 from SHOAL_SEED=1; SHOAL_ACTIONS=20; SHOAL_SHRINK=20 runs for each failure).
 # A further 20 sequences of four steps consist mostly of deploys with bad versions, killed clients and killed leaders.
-part_sequences() { cargo_test tests/cluster --ignored sequences::long_; }
-
-# Checks that crash loops, failed jobs, lost nodes, full disks and a lost quorum reach a webhook within 30 s.
-part_notifications() { cargo_test tests/cluster --ignored problems::faults; }
-
-# Runs images signed by cosign, skopeo and notation, also without their registry, and Docker Content Trust with a Notary server.
-# Needs micromamba.
-part_signatures() {
-  require_micromamba
-  fetch_signers "$tools/signers"
-  SHOAL_TEST_SIGNERS=$tools/signers/bin cargo_test tests/cluster --ignored signing_tools::
-}
-
-# Drives real Kubernetes with kubectl after `shoal kubernetes up` (SHOAL_SCENARIOS='NAME...'). Needs micromamba.
-part_kubernetes() {
-  local scenarios
-  require_micromamba
-  read -ra scenarios <<<"${SHOAL_SCENARIOS:-}"
-  tests/kubernetes/run "${scenarios[@]}"
-}
-
-# Runs Kubernetes in a virtual machine with systemd and cgroup v2, and reboots it. Needs micromamba.
-part_kubernetes-systemd() {
-  require_micromamba
-  tests/hosts/run kubernetes kubernetes-interrupted
-}
-
-# Routes to a service and a container with Traefik on a worker, through the discovery socket. Needs micromamba.
-part_traefik() {
-  install_from_conda traefik
-  SHOAL_TEST_TRAEFIK=$tools/traefik/bin/traefik cargo_test tests/cluster --ignored roles::traefik
-}
-
-# Runs curl, h2load, Chromium and a gRPC client through the ingress proxy, and transfers 2 GiB each way with flat memory.
-part_proxy() {
-  packages nghttp2-client chromium
-  run_proxy_script clients
-}
-
-# Runs Socket.IO's clients against two replicas of its server, with and without the ingress proxy's sticky sessions.
-part_proxy-sessions() {
-  use_node
-  npm install --silent --ignore-scripts --prefix "$tools/socket.io" socket.io@4.8.4 socket.io-client@4.8.4
-  NODE_PATH=$tools/socket.io/node_modules run_proxy_script sessions
-}
-
-# Sends over 3,000 untidy exchanges through the ingress proxy, nginx and Caddy, and compares what arrives (SHOAL_SEED=1).
-part_proxy-peers() {
-  unpack_proxies
-  [ -d "$tools/hpack/usr" ] || newest python3-hpack "$tools/hpack" bookworm
-  PYTHONPATH=$tools/hpack/usr/lib/python3/dist-packages run_proxy_script comparison
+part_sequences() {
+  export SHOAL_SEED=${SHOAL_SEED:-1} SHOAL_ACTIONS=${SHOAL_ACTIONS:-20} SHOAL_SHRINK=${SHOAL_SHRINK:-20}
+  SHOAL_SEQUENCES=${SHOAL_SEQUENCES:-40} cargo_test tests/cluster long_sequences_keep_all_records
+  SHOAL_SEQUENCES=${SHOAL_SEQUENCES:-20} cargo_test tests/cluster long_deploys_end_with_one_whole_revision
 }
 
 # Compares the ingress proxy's CPU time and memory with nginx, Caddy, Traefik and the previous release. Needs micromamba and
@@ -272,13 +169,6 @@ part_proxy-perf() {
   use_previous_proxy
   install_from_conda traefik
   run_proxy_script benchmark
-}
-
-# Discovers and scrapes three nodes with Prometheus, using the rules and the dashboard of deploy/monitoring.
-part_monitoring() {
-  # Unpacked, because installing it would start a service.
-  [ -x "$tools/prometheus/usr/bin/promtool" ] || newest prometheus "$tools/prometheus" bookworm
-  SHOAL_TEST_PROMETHEUS=$tools/prometheus/usr/bin cargo_test tests/cluster --ignored monitoring::prometheus
 }
 
 # Measures a scrape with 200 tasks, and the history's CPU and memory with 100.
@@ -293,9 +183,6 @@ part_fuzz() { SHOAL_FUZZ=${SHOAL_FUZZ:-200000} cargo_test tests/conformance fuzz
 # Sends extreme counts, depths and sizes to a daemon with a memory limit (SHOAL_EXTREMES=5000).
 part_extremes() { SHOAL_EXTREMES=${SHOAL_EXTREMES:-5000} cargo_test tests/conformance extremes::; }
 
-# Generates requests from the API's definition (SHOAL_SCHEMA_CASES=100 for each operation).
-part_schema() { tests/schema; }
-
 # Simulates the control plane on the fixed seeds and on fresh ones (SHOAL_SIM_STEPS=10000).
 part_sim() {
   export SHOAL_SIM_STEPS=${SHOAL_SIM_STEPS:-10000}
@@ -309,7 +196,7 @@ part_outages() { SHOAL_SWEEP=1 SHOAL_SEEDS=${SHOAL_SEEDS:-2000} profile=simulati
 # Simulates schedules, start order and rebalancing (SHOAL_SEEDS=100), and rebalances 15 real replicas under load (SHOAL_ROUNDS=5).
 part_schedules() {
   SHOAL_SEEDS=${SHOAL_SEEDS:-100} cargo_test tests/sim schedules:: start_order:: rebalance::
-  SHOAL_ROUNDS=${SHOAL_ROUNDS:-5} cargo_test tests/cluster --ignored a_rebalance_under_load
+  SHOAL_ROUNDS=${SHOAL_ROUNDS:-5} cargo_test tests/cluster a_rebalance_under_load
 }
 
 # Checks all invariants of the leader's decisions at each log entry, under random changes and faults (SHOAL_SEEDS=100,
@@ -330,30 +217,6 @@ part_revisions() {
   SHOAL_SEEDS=${SHOAL_SEEDS:-1000} profile=simulation cargo_test tests/sim --include-ignored plane::revisions
 }
 
-# Runs the conformance tests on the reference engine (SHOAL_TESTS='FILTER...'; SHOAL_RECORD=1 records the stories).
-part_reference() {
-  local filters
-  read -ra filters <<<"${SHOAL_TESTS:-}"
-  install_reference
-  # One at a time: the tests share the engine, and some count its objects.
-  with_reference cargo_test tests/conformance --test-threads=1 "${filters[@]}"
-}
-
-# Runs the conformance tests against rootless daemons, and compares the failures with the manual.
-part_unprivileged() {
-  cargo test -p shoal-tests-conformance --features system-tests --test it \
-    --config "target.'cfg(unix)'.runner = ['$PWD/tests/conformance/rootless']"
-}
-
-# Moves, restores and promotes volumes between rootless nodes and nodes with root.
-part_owners() { cargo_test tests/cluster --include-ignored rootless_nodes::data; }
-
-# Exchanges images between the reference engine and ours.
-part_exchange() {
-  install_reference
-  with_reference cargo_test tests/conformance --ignored --test-threads=1 both_ways::
-}
-
 # Compares generated builds and call sequences on the reference engine and ours (SHOAL_DIFFERENTIAL=3000 of each, SHOAL_SEED).
 part_differential() {
   install_reference
@@ -362,47 +225,11 @@ part_differential() {
   run_differential calls compare "$SHOAL_SEED" "${SHOAL_DIFFERENTIAL:-3000}"
 }
 
-# Compares the calls that a plugin receives from the reference engine and ours, and logs 1 GB while a log plugin is stopped.
-part_plugin-calls() {
-  install_reference
-  run_differential plugins compare
-  run_differential plugins network-faults hang
-  run_differential plugins stall
-}
-
-# Compares CRI calls on containerd and our endpoint, fails CNI programs, and kills the daemon under 30 pods and in each call
-# (SHOAL_CRI_KILLS=20, SHOAL_SEED).
-part_cri() {
-  install_reference
-  run_differential cri compare
-  run_differential cri faults
-  run_differential cri shared
-  use_fresh_seed
-  run_differential cri kills "${SHOAL_CRI_KILLS:-20}"
-  run_differential cri interrupt "${SHOAL_CRI_KILLS:-20}"
-}
-
 # Measures pod starts, exec probes, memory and lists beside containerd.
 part_cri-perf() {
   install_reference
   use_release_build
   run_differential cri benchmark
-}
-
-# Pushes rclone as a managed plugin from each engine and installs it on the other, and kills our daemon while a container writes.
-# Needs micromamba.
-part_rclone() {
-  install_from_conda rclone
-  install_reference
-  [ -x "$tools/fuse3/bin/fusermount3" ] || newest fuse3 "$tools/fuse3" bookworm
-  run_differential plugins.rclone "$tools/rclone/bin/rclone" "$tools/fuse3/bin/fusermount3"
-}
-
-# Joins, leaves, locks and rotates on the reference engine, then on ours.
-part_membership() {
-  install_reference
-  SHOAL_DAEMONS=$PWD/tests/reference cargo_test tests/cluster --test-threads=1 membership::
-  cargo_test tests/cluster --test-threads=1 membership::
 }
 
 # Loads three managers with 10,000 simulated agents and 100,000 tasks (SHOAL_SCALE='OPTION...' of shoal-scale).
@@ -413,36 +240,6 @@ part_scale() {
   cargo run --release --quiet -p shoal-tests-scale -- "${options[@]}"
 }
 
-# Builds the services of deploy/examples with six clients, on base images made from Debian packages.
-part_examples() {
-  packages debootstrap
-  use_node
-  npm install --silent --prefix "$tools/devcontainers" @devcontainers/cli
-  SHOAL_TEST_DEVCONTAINER=$tools/devcontainers/node_modules/.bin/devcontainer cargo_test tests/conformance --ignored examples::
-}
-
-# Builds with the oldest and the newest docker CLI, buildx and Compose of Debian and conda-forge. Needs micromamba.
-part_clients() {
-  require_micromamba
-  packages debootstrap
-  fetch_clients "$tools/clients"
-  SHOAL_TEST_CLIENTS=$tools/clients cargo_test tests/conformance --ignored --test-threads=1 buildkit::clients::
-}
-
-# Compares the docker stand-in with Docker's CLI on all generated command lines. SHOAL_CASES=REGEX selects some.
-part_stand-in() { cargo_test tests/conformance --ignored stand_in::all_command_lines_agree; }
-
-# Installs, upgrades and removes the Debian package and the archive in a fresh Debian.
-part_package() { deploy/package-test ${SHOAL_RELEASE:+"$SHOAL_RELEASE"}; }
-
-# Tests install.ps1 with PowerShell for Linux, and lints the workflows. Needs micromamba.
-part_release() {
-  require_micromamba
-  [ -x "$tools/release/bin/pwsh" ] || micromamba create -y -q -p "$tools/release" -c conda-forge actionlint powershell
-  "$tools/release/bin/actionlint"
-  tests/install-scripts "$tools/release/bin/pwsh"
-}
-
 # Runs the side-by-side benchmark, and writes its results to tests/perf/record.
 part_perf() { tests/perf/side-by-side; }
 
@@ -450,10 +247,4 @@ part_perf() { tests/perf/side-by-side; }
 part_rootless-perf() {
   use_release_build
   tests/perf/rootless "$SHOAL_TEST_BIN"
-}
-
-# Links the client for macOS, and runs the one for Windows under wine, over TLS and through the named pipe.
-part_client() {
-  tests/client/cross macos
-  tests/client/run
 }

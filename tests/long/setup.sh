@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# Provides the programs and tools that the parts need. Each part is a subshell, so what it exports ends with it.
+# Provides the programs and tools that the full and the long tier need. Each step is a subshell, so what it exports ends with it.
 
 # The release that mixed clusters and upgrades are tested with: 0.4.0.
 previous_release=2edc93c96bb763d82e0c2b80dc5bb99a869a225d
 product=(-p shoal-node-daemon -p shoal-node-shim -p shoal-node-ingress-proxy -p shoal-cli)
 
-# Checks the machine, and installs the tools of the fast tier.
+# Checks the machine, and installs the tools of `tests/run`.
 install_tools() {
   local setting=kernel.apparmor_restrict_unprivileged_userns
   a_machine
@@ -100,7 +100,7 @@ install_reference() {
   eval "$exports"
 }
 
-install_sshd() {
+use_sshd() {
   [ ! -x /usr/sbin/sshd ] || return 0
   echo "creating /etc/ssh/sshd_not_to_be_run, so that installing openssh-server starts no server on this machine"
   install -D -m 644 /dev/null /etc/ssh/sshd_not_to_be_run

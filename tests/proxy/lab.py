@@ -19,7 +19,7 @@ Process = subprocess.Popen[bytes]
 
 def enter() -> None:
     if os.getpid() != 1 or output("ip", "-o", "address", "show", "scope", "global"):
-        raise SystemExit("this needs its own namespaces: use one of the parts `proxy*` of `tests/run long`")
+        raise SystemExit("this needs its own namespaces: use `tests/run full proxy`, or `tests/run long proxy-perf`")
     output("ip", "link", "set", "lo", "up")
     DIRECTORY.mkdir()
     os.chdir(DIRECTORY)

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub const IMAGE: &str = "shoaltest:latest";
 
-/// How often a case repeats its fault: a few times in the fast tier, `SHOAL_ROUNDS` in the long one.
+/// How often a case repeats its fault: a few times by default, `SHOAL_ROUNDS` in the long tier.
 pub fn rounds(fast: usize) -> usize {
     setting("SHOAL_ROUNDS", fast)
 }

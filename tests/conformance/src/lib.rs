@@ -84,7 +84,7 @@ impl Engine {
         let url = std::env::var("SHOAL_REFERENCE").unwrap_or_default();
         assert!(
             !url.is_empty(),
-            "this test needs the reference engine: run `tests/run long reference`, or set SHOAL_REFERENCE to its URL"
+            "this test needs the reference engine: run `tests/run full reference`, or set SHOAL_REFERENCE to its URL"
         );
         Engine::at(url)
     }

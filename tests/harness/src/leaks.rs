@@ -62,7 +62,7 @@ fn mentions(text: &str, world: &str) -> bool {
     rests.any(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
 }
 
-fn entries(dir: &Path) -> impl Iterator<Item = String> {
+pub(crate) fn entries(dir: &Path) -> impl Iterator<Item = String> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().into_string().ok())
 }

@@ -27,6 +27,8 @@ WORLD is a directory that names a switch with its hosts. Addresses are in a /24 
   link WORLD HOST up|down               connect or disconnect a host
   down WORLD                            remove everything, and the directory unless SHOAL_TEST_KEEP is set
 
+  clean                                 remove the hosts of Rust tests that were killed
+
   isolate [OPTION...] -- COMMAND...     run COMMAND as the first process of a host with its own mount, network,
                                         PID, UTS and IPC namespaces, /proc, /sys and /run. SIGTERM kills that host.
     --root DIRECTORY       its root file system, instead of this machine's
@@ -47,6 +49,7 @@ pub fn main() -> ExitCode {
     match args[..] {
         ["isolate", ref rest @ ..] => return isolate::supervise(rest),
         [isolate::INIT, ref rest @ ..] => isolate::init(rest),
+        ["clean"] => World::remove_abandoned(),
         [command, dir, ref rest @ ..] => run_in_world(command, Path::new(dir), rest),
         _ => exit_with_usage(),
     }

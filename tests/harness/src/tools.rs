@@ -21,7 +21,7 @@ pub enum Tool {
     Registry,
     Restic,
     Runc,
-    /// An S3 server. Only the long tier installs it.
+    /// An S3 server. Only the full tier installs it.
     SeaweedFs,
     Skopeo,
     Sshd,

@@ -63,6 +63,34 @@ impl World {
         }
     }
 
+    /// Removes the worlds of tests that were killed.
+    pub(crate) fn remove_abandoned() {
+        for name in leaks::entries(NAMESPACES.as_ref()) {
+            let Some((pid, count)) = name.strip_prefix("shoal-t").and_then(|rest| rest.split_once('x'))
+            else {
+                continue;
+            };
+            // A host's namespace has its number behind the count.
+            if count.parse::<u32>().is_err() || Path::new("/proc").join(pid).exists() {
+                continue;
+            }
+            println!("removing {name}, the hosts of a test that was killed");
+            let world = World {
+                dir: std::env::temp_dir().join(&name),
+                switch: Switch { name },
+                provider: Provider::Lan,
+                hosts: 0,
+                test: None,
+            };
+            for n in (1..=u8::MAX).filter(|&n| Path::new(NAMESPACES).join(world.netns_of(n)).exists()) {
+                let mut host = world.numbered_host(n);
+                host.number = n;
+                drop(host);
+            }
+            leaks::remove(&world.switch.name);
+        }
+    }
+
     pub fn dir(&self) -> &Path {
         &self.dir
     }

@@ -149,7 +149,7 @@ fn a_new_cache_mount_starts_from_a_peers_copy() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_share_steps_under_an_earlier_leader() {
     let c = Cluster::form_of_builds(&[earlier(), None, None]);
     await_peers(&c, "ready");

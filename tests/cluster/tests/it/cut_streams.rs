@@ -283,7 +283,7 @@ fn no_stream_succeeds_that_a_restart_has_cut() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_cut_stream_succeeds_on_any_route() {
     let all = [Route::Local, Route::Ssh, Route::OtherNode];
     cut(&[

@@ -90,7 +90,7 @@ fn a_sole_locked_manager_keeps_its_damaged_log() {
 }
 
 #[test]
-#[ignore = "boots a manager three times"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_lost_key_file_counts_as_damage() {
     let mut c = Cluster::form(3, 0);
     let pinned = format!("--constraint node.hostname=={}", c.hosts[2].name);

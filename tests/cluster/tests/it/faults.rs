@@ -12,7 +12,7 @@ fn repair_timeout() -> Duration {
     Duration::from_secs(if alone { 5 } else { 20 })
 }
 
-/// How long a node is cut off: a few seconds in the fast tier, `SHOAL_PARTITION` in the long one.
+/// How long a node is cut off: a few seconds by default, `SHOAL_PARTITION` in the long tier.
 fn partition() -> Duration {
     let asked = std::env::var("SHOAL_PARTITION").ok().and_then(|s| s.parse().ok());
     Duration::from_secs(asked.unwrap_or(8))

@@ -87,7 +87,7 @@ fn a_first_layer_is_compressed_on_a_slow_link() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_exchange_a_first_layer_on_a_slow_link() {
     for builds in [[earlier(), None], [None, earlier()]] {
         let percent = deploy_over_a_slow_link(&Cluster::form_of_builds(&builds));
@@ -96,7 +96,7 @@ fn mixed_builds_exchange_a_first_layer_on_a_slow_link() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_exchange_deltas_if_both_know_them() {
     for builds in [[earlier(), None], [None, earlier()]] {
         let c = Cluster::form_of_builds(&builds);

@@ -215,7 +215,7 @@ fn deploy_and_lose_the_building_node(mut c: Cluster) {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_run_one_image_and_roll_back_to_it() {
     let earlier = crate::mixed_builds::earlier;
     let mut c = Cluster::form_of_builds(&[earlier(), earlier()]);

@@ -80,7 +80,7 @@ impl Scene {
 }
 
 #[test]
-#[ignore = "takes a minute: tests/run long failures"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn visitors_leave_a_node_that_is_cut_off_and_its_own_site_stays_up() {
     let s = Scene::new(3);
     let cut = s.c.leader(0).unwrap();
@@ -103,7 +103,7 @@ fn visitors_leave_a_node_that_is_cut_off_and_its_own_site_stays_up() {
 }
 
 #[test]
-#[ignore = "takes a minute: tests/run long failures"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn visitors_leave_a_node_whose_daemon_missed_an_update() {
     let mut s = Scene::new(1);
     s.deploy("web", 1);
@@ -121,7 +121,7 @@ fn visitors_leave_a_node_whose_daemon_missed_an_update() {
 }
 
 #[test]
-#[ignore = "takes a minute: tests/run long failures"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn visitors_leave_a_node_whose_data_path_is_broken() {
     let s = Scene::new(1);
     s.deploy("web", 1);

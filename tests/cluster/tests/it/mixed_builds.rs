@@ -1,4 +1,4 @@
-//! Managers of two builds in one cluster. `tests/run long builds` builds the previous release, and sets `SHOAL_EARLIER` to the
+//! Managers of two builds in one cluster. `tests/run full upgrades` builds the previous release, and sets `SHOAL_EARLIER` to the
 //! directory with its programs. Every test that uses them has `mixed_builds` in its path.
 
 use crate::across_nodes::{has, name, ok, sh, words};
@@ -34,19 +34,19 @@ fn shoal(host: &Host, line: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn new_managers_take_over_from_an_earlier_build() {
     survives_its_leaders(&[earlier(), None, None]);
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn an_earlier_build_takes_over_from_new_managers() {
     survives_its_leaders(&[None, earlier(), earlier()]);
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn an_upgrade_and_a_downgrade_replace_no_task() {
     let mut c = Cluster::form_of_builds(&[earlier()]);
     let options = "--stop-signal KILL --ulimit nofile=64:128 -e A={{.Task.Slot}} --mount type=tmpfs,dst=/t --limit-memory 32m";
@@ -67,7 +67,7 @@ fn an_upgrade_and_a_downgrade_replace_no_task() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn an_upgrade_node_by_node_restarts_no_task() {
     let mut c = Cluster::form_of_builds(&[earlier(), earlier(), earlier()]);
     ok(&c.hosts[0], "network create -d overlay net");
@@ -104,7 +104,7 @@ fn an_upgrade_node_by_node_restarts_no_task() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn service_logs_come_from_nodes_of_both_builds() {
     for builds in [[earlier(), None], [None, earlier()]] {
         let c = Cluster::form_of_builds(&builds);
@@ -231,7 +231,7 @@ fn versions(leader: &Host) -> Vec<(String, u64)> {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn a_container_moves_between_builds_with_its_volume() {
     let c = Cluster::form_of_builds(&[None, earlier()]);
     let (new, old) = (&c.hosts[0], &c.hosts[1]);
@@ -246,7 +246,7 @@ fn a_container_moves_between_builds_with_its_volume() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn a_user_builds_only_if_all_managers_keep_the_grant() {
     for builds in [[None, earlier()], [earlier(), None]] {
         let c = Cluster::form_of_builds(&builds);
@@ -264,7 +264,7 @@ fn a_user_builds_only_if_all_managers_keep_the_grant() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn a_replica_moves_between_builds_with_its_volume() {
     for builds in [[None, earlier()], [earlier(), None]] {
         let c = Cluster::form_of_builds(&builds);
@@ -286,7 +286,7 @@ fn a_replica_moves_between_builds_with_its_volume() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn each_build_promotes_and_restores_the_data_of_the_other() {
     let form = |manager| {
         let mut builds = [manager, earlier(), None].into_iter();

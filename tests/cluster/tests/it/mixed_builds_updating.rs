@@ -18,13 +18,13 @@ const SERVER: &str =
     "trap 'echo down $V; sleep 2; exit' TERM; sleep 2; echo up $V; touch /up; sleep 1000 & wait";
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn updates_survive_an_upgrade_that_begins_with_the_leader() {
     upgrade_during_updates([0, 1, 2]);
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn updates_survive_an_upgrade_that_ends_with_the_leader() {
     upgrade_during_updates([1, 2, 0]);
 }

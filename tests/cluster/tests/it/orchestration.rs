@@ -159,7 +159,7 @@ fn runs_keep_exit_codes_and_logs(host: &Host) {
 }
 
 #[test]
-#[ignore = "tests/run long schedules"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_rebalance_under_load_fails_no_request() {
     let mut cluster = Cluster::form(1, 2);
     let client = cluster.world.host();

@@ -1,4 +1,4 @@
-//! Images signed by cosign, skopeo and notation, and Docker Content Trust: `tests/run long signatures`.
+//! Images signed by cosign, skopeo and notation, and Docker Content Trust: `tests/run full signing_tools`.
 
 use crate::across_nodes::{has, ok, words};
 use crate::image_versions::{INSECURE, QUICK, build, outside, publish, shoal};
@@ -68,7 +68,7 @@ fn median_create(host: &Host, image: &str) -> Duration {
 }
 
 #[test]
-#[ignore = "needs the signing tools: tests/run long signatures"]
+#[ignore = "needs the signing tools"]
 fn real_signatures_run_on_three_nodes_without_the_registry() {
     const TOOLS: [&str; 4] = ["sig", "bundle", "skopeo", "notation"];
     let mut c = Cluster::form_with(1, 2, INSECURE);
@@ -151,7 +151,7 @@ fn real_signatures_run_on_three_nodes_without_the_registry() {
 }
 
 #[test]
-#[ignore = "needs notary-server: tests/run long signatures"]
+#[ignore = "needs notary-server"]
 fn docker_content_trust_works_with_the_stock_client() {
     let mut world = World::new();
     let mut host = world.host();

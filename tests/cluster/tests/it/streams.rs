@@ -156,7 +156,7 @@ fn streams_survive_a_rotation_of_the_root() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_carry_streams_both_ways() {
     // The earlier build must be one that reaches other nodes' containers.
     let earlier = crate::mixed_builds::earlier();

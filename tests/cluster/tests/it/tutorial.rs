@@ -44,7 +44,7 @@ fn steps(page: &str) -> Vec<Step<'_>> {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL and an S3 server: tests/run long recovery"]
+#[ignore = "needs PostgreSQL and an S3 server"]
 fn the_tutorial_works_as_written() {
     let page = fs::read_to_string(format!("{ROOT}/docs/start/tutorial.md")).unwrap();
     let mut reader = Reader::new();

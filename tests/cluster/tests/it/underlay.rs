@@ -329,7 +329,7 @@ fn install(c: &mut Cluster, programs: Option<PathBuf>) {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_connect_over_a_narrow_path() {
     for mut builds in [[earlier(), None], [None, earlier()]].map(IntoIterator::into_iter) {
         let c = Cluster::form_prepared(2, 0, |host| {
@@ -346,7 +346,7 @@ fn mixed_builds_connect_over_a_narrow_path() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_repair_the_mtu_and_name_the_overlap() {
     let mut c = Cluster::form_of_builds(&[earlier(), earlier(), earlier()]);
     let visitor = c.world.outsider();

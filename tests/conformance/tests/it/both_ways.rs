@@ -82,7 +82,7 @@ fn by_archive(from: &Engine, to: &Engine, layers: usize) {
 }
 
 #[test]
-#[ignore = "needs the reference engine: tests/run long exchange"]
+#[ignore = "needs the reference engine"]
 fn archives_of_ours_and_of_the_reference_are_the_same_image() {
     let [ours, reference] = both();
     for layers in [1, 3] {
@@ -99,7 +99,7 @@ fn registry([ours, reference]: &[Engine; 2]) -> [Registry; 2] {
 }
 
 #[test]
-#[ignore = "needs the reference engine: tests/run long exchange"]
+#[ignore = "needs the reference engine"]
 fn what_one_engine_pushes_the_other_pulls() {
     let engines = both();
     let [r, _beside] = registry(&engines);
@@ -152,7 +152,7 @@ fn digest_in(e: &Engine, name: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs the reference engine: tests/run long exchange"]
+#[ignore = "needs the reference engine"]
 fn an_index_of_ours_is_what_the_reference_pulls() {
     let engines = both();
     let [r, _beside] = registry(&engines);

@@ -76,7 +76,7 @@ impl<'a> Examples<'a> {
 }
 
 #[test]
-#[ignore = "makes five Debian roots: tests/run long examples"]
+#[ignore = "makes five Debian roots"]
 fn six_clients_build_the_four_services() {
     let e = Engine::ours();
     let client = Client::new(&e, &[(".env", "")]);

@@ -1,7 +1,7 @@
 //! Bodies, queries and names that nobody sends: every one gets an answer, and the daemon lives on.
 //!
 //! Valid requests are taken apart and put together wrongly: members dropped, doubled, of another type, of absurd size.
-//! The fast tier runs a fixed seed; `SHOAL_FUZZ=COUNT` runs that many from the clock's seed, which it prints.
+//! By default it runs a fixed seed; `SHOAL_FUZZ=COUNT` runs that many from the clock's seed, which it prints.
 
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

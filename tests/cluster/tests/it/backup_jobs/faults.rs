@@ -64,7 +64,7 @@ impl Node {
 }
 
 #[test]
-#[ignore = "slow: tests/run long recovery"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_interrupted_job_leaves_no_snapshot_and_no_lasting_lock() {
     let mut world = World::new();
     let (mut node, other) = (Node::start(&mut world), Node::start(&mut world));
@@ -109,7 +109,7 @@ fn an_interrupted_job_leaves_no_snapshot_and_no_lasting_lock() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long recovery"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_full_or_damaged_target_is_named_and_changes_no_volume() {
     let mut world = World::new();
     shell(
@@ -138,7 +138,7 @@ fn a_full_or_damaged_target_is_named_and_changes_no_volume() {
 }
 
 #[test]
-#[ignore = "needs an S3 server: tests/run long recovery"]
+#[ignore = "needs an S3 server"]
 fn the_faults_of_an_s3_server_are_named() {
     let mut world = World::new();
     let (storage, mut node) = (world.host(), Node::start(&mut world));

@@ -1,4 +1,4 @@
-//! A node's backup jobs with the real restic, without the scheduler. The ignored tests are the part `recovery` of `tests/long`.
+//! A node's backup jobs with the real restic, without the scheduler.
 
 mod busy_disk;
 mod faults;

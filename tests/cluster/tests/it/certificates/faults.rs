@@ -9,7 +9,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 #[test]
-#[ignore = "slow: tests/run long certificates"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_new_leader_continues_the_order_from_each_step() {
     let mut site = Site::new(Cluster::form(3, 0), DAY);
     site.serve("web", "web.internal");
@@ -54,7 +54,7 @@ fn a_new_leader_continues_the_order_from_each_step() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long certificates"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn failures_have_reasons_and_a_back_off_that_survives_a_restart() {
     let mut site = Site::new(Cluster::form(1, 0), DAY);
     site.pebble.point("shop.example", &site.outside);
@@ -103,7 +103,7 @@ fn failures_have_reasons_and_a_back_off_that_survives_a_restart() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long certificates"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restored_cluster_keeps_its_certificates_and_orders_none_until_resumed() {
     let mut site = Site::new(Cluster::form(1, 0), DAY);
     site.pebble.point_all(&site.cluster.hosts[0]);

@@ -1,4 +1,4 @@
-//! The certificates of the HTTPS ingress, with Pebble as the CA. The ignored tests are the part `certificates` of `tests/long`.
+//! The certificates of the HTTPS ingress, with Pebble as the CA.
 
 mod faults;
 mod mounted;
@@ -149,7 +149,7 @@ fn three_nodes_serve_https_from_one_order() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_serve_https_across_an_upgrade() {
     if earlier_is_before_0_4() {
         let c = Cluster::form_of_builds(&[None, earlier()]);

@@ -19,7 +19,7 @@ services:
 "#;
 
 #[test]
-#[ignore = "slow: tests/run long certificates"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_mounted_certificate_rolls_without_drift_and_survives_a_rollback() {
     let site = Site::new(Cluster::form(1, 0), DAY);
     let node = &site.cluster.hosts[0];

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 #[test]
-#[ignore = "slow: tests/run long certificates"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn certificates_of_two_minutes_renew_without_a_failed_request() {
-    let (lifetime, renewals) = (Duration::from_secs(120), setting("SHOAL_RENEWALS", 5));
+    let (lifetime, renewals) = (Duration::from_secs(120), setting("SHOAL_RENEWALS", 2));
     let site = Site::new(Cluster::form(3, 0), lifetime);
     let hosts = &site.cluster.hosts;
     site.pebble.point_all(&hosts[1]);
@@ -31,7 +31,7 @@ fn certificates_of_two_minutes_renew_without_a_failed_request() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long certificates"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_thousand_names_get_one_order_each() {
     let site = Site::new(Cluster::form(1, 0), DAY);
     let node = &site.cluster.hosts[0];
@@ -58,7 +58,7 @@ fn a_thousand_names_get_one_order_each() {
 }
 
 #[test]
-#[ignore = "needs a newer Pebble: tests/run long certificates"]
+#[ignore = "needs a newer Pebble"]
 fn a_suggested_window_in_the_past_causes_a_renewal() {
     let mut site = Site::new(Cluster::form(1, 0), 90 * DAY);
     site.pebble.point_all(&site.cluster.hosts[0]);

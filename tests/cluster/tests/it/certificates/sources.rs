@@ -90,7 +90,7 @@ fn a_secret_serves_until_it_is_withdrawn_and_then_a_placeholder() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long certificates"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_order_follows_a_change_of_dns_within_a_minute() {
     let site = Site::new(Cluster::form(1, 0), DAY);
     let node = &site.cluster.hosts[0];

@@ -211,7 +211,7 @@ fn names_ports_and_failed_attempts(c: &Cluster) {
 }
 
 #[test]
-#[ignore = "starts 300 containers: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stack_of_300_services_deploys() {
     let c = Cluster::form(1, 2);
     let service =

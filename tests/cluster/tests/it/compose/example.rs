@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 #[test]
-#[ignore = "needs the PostgreSQL image: tests/run long stacks"]
+#[ignore = "needs the PostgreSQL image"]
 fn one_file_runs_under_compose_and_on_three_nodes() {
     let c = Cluster::form(3, 0);
     let shop = shop(&c.hosts[0]);

@@ -109,7 +109,7 @@ fn ten_deploys_take_no_more_space_than_seven() {
 }
 
 #[test]
-#[ignore = "deploys 100 times: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_hundred_deploys_take_no_more_space_than_thirty() {
     deploys_take_no_more_space(30, 100, 5_000_000, "");
 }

@@ -19,7 +19,7 @@ services:
 "#;
 
 #[test]
-#[ignore = "waits for several monitor times: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn failures_are_reported_with_reason_and_log() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "fragile", FRAGILE);
@@ -56,7 +56,7 @@ fn failures_are_reported_with_reason_and_log() {
 }
 
 #[test]
-#[ignore = "needs buildx: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_build_with_a_secret_goes_through_compose() {
     let c = Cluster::form(1, 0);
     let build = r#"\nRUN --mount=type=secret,id=token cp /run/secrets/token /page", secrets: [token]}"#;
@@ -70,7 +70,7 @@ fn a_build_with_a_secret_goes_through_compose() {
 
 /// Rounds alternate between Ctrl-C and the leader's death, each after another of the deploy's writes.
 #[test]
-#[ignore = "repeats a fault: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_interrupted_deploy_is_finished() {
     let mut c = Cluster::form(3, 1);
     for round in 0..rounds(2) {

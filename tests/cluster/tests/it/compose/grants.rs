@@ -125,7 +125,7 @@ fn a_granted_folder_leads_to_no_other_files() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build: tests/run long builds"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_bind_no_granted_folder() {
     let c = Cluster::form_of_builds(&[None, earlier()]);
     let manager = &c.hosts[0];

@@ -15,7 +15,7 @@ fn add_route(shop: &Project<'_>) {
 }
 
 #[test]
-#[ignore = "needs the PostgreSQL image: tests/run long certificates"]
+#[ignore = "needs the PostgreSQL image"]
 fn the_shop_responds_on_each_node_soon_after_its_task_is_ready() {
     let site = Site::new(Cluster::form(3, 0), DAY);
     let shop = shop(&site.cluster.hosts[0]);
@@ -35,7 +35,7 @@ fn the_shop_responds_on_each_node_soon_after_its_task_is_ready() {
 }
 
 #[test]
-#[ignore = "needs the PostgreSQL image: tests/run long certificates"]
+#[ignore = "needs the PostgreSQL image"]
 fn the_shop_responds_when_the_leader_is_killed_during_the_order() {
     let mut site = Site::new(Cluster::form(3, 0), DAY);
     let leader = site.cluster.leader(0).unwrap();

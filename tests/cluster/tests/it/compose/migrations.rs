@@ -65,7 +65,7 @@ volumes: {data: }
 "#;
 
 #[test]
-#[ignore = "waits for the restart delay: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_seed_without_a_restart_setting_runs_once() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "seeded", SEEDED);
@@ -84,7 +84,7 @@ fn a_seed_without_a_restart_setting_runs_once() {
 }
 
 #[test]
-#[ignore = "waits for the restart delay: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_seed_with_the_health_check_of_a_server_runs_once() {
     let c = Cluster::form(1, 0);
     let built = r#"seed: {build: {dockerfile_inline: "FROM IMAGE\nHEALTHCHECK CMD false"}"#;

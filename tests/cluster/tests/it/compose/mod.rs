@@ -1,4 +1,4 @@
-//! `shoal stack` with a real Compose. The ignored tests are the part `stacks` of `tests/long`.
+//! `shoal stack` with a real Compose.
 
 mod builds;
 mod commands;

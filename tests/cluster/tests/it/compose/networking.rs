@@ -173,7 +173,7 @@ fn a_member_follows_its_owner(c: &Cluster) {
 }
 
 #[test]
-#[ignore = "waits for a node's grace period: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_fixed_address_moves_between_nodes() {
     let mut c = Cluster::form(1, 1);
     let p = project(&c, "fixed", FIXED);

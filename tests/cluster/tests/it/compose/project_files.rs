@@ -269,7 +269,7 @@ fn project_folders_travel_over_ssh_and_survive_a_drain() {
 }
 
 #[test]
-#[ignore = "needs the PostgreSQL image and sshd: tests/run long stacks"]
+#[ignore = "needs the PostgreSQL image and sshd"]
 fn postgres_in_a_project_folder_survives_a_drain() {
     let c = Cluster::form(3, 0);
     let host = &c.hosts[0];

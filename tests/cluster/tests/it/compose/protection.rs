@@ -166,7 +166,7 @@ fn protection_ends_only_on_request() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build: tests/run long builds"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_keep_the_protection_of_a_stack() {
     let mut c = Cluster::form_of_builds(&[earlier(), earlier()]);
     Project::new(&c.hosts[0], "app", FILE).expect(DEPLOY, 0, &[]);

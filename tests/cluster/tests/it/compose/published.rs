@@ -48,7 +48,7 @@ fn seen_during(p: &Project<'_>, work: impl FnOnce() + Send) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "waits until a server for other services counts as ready: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_server_that_visitors_cannot_reach_fails_a_repeated_deploy_too() {
     let c = Cluster::form(1, 0);
     let file = SITE.replace("-p 3000", "-p $$(grep ^10.77.0 /etc/hosts | cut -f1):3000")
@@ -264,7 +264,7 @@ services:
 }
 
 #[test]
-#[ignore = "waits for several slow starts: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn slow_versions_and_their_rollbacks_lose_no_visitor() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "site", SITE);

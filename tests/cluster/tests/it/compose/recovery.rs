@@ -1,4 +1,4 @@
-//! Recovery from a target and its key alone. The ignored tests are the part `recovery` of `tests/long`.
+//! Recovery from a target and its key alone.
 
 use super::example::{await_page, order, shop};
 use super::{DEPLOY, Project, check_output};
@@ -129,7 +129,7 @@ fn a_stack_is_recovered_from_a_directory_without_a_write_to_it() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long recovery"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_single_host_gets_its_volumes_and_built_images_back() {
     let mut world = World::new();
     let [mut old, new] = ["old", "new"].map(|name| empty_host(&mut world, name));
@@ -160,7 +160,7 @@ fn a_single_host_gets_its_volumes_and_built_images_back() {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL and an S3 server: tests/run long recovery"]
+#[ignore = "needs PostgreSQL and an S3 server"]
 fn the_shop_survives_the_loss_of_all_nodes() {
     let mut c = Cluster::form_with_tool(3, 0, Tool::Restic);
     let storage = c.world.host();

@@ -370,7 +370,7 @@ volumes: {data: }
 }
 
 #[test]
-#[ignore = "writes 1,000 services: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_revision_has_1000_services() {
     let c = Cluster::form(1, 0);
     let service = |n| format!("  s{n}: {{image: IMAGE, command: sleep 901, scale: 0, restart: always}}\n");

@@ -308,7 +308,7 @@ fn no_return_or_removal_opens_or_closes_a_site_silently() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build: tests/run long builds"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_drop_no_guard_silently() {
     const GUARDED: &str = "services: {web: {image: IMAGE, x-shoal: {http: {host: a.lan, allow: none}}}}";
     let create = format!(

@@ -34,7 +34,7 @@ fn deploy_with_earlier_client(p: &Project<'_>, options: &str) {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build: tests/run long builds"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_keep_the_tasks_and_data_of_stacks() {
     let mut c = Cluster::form_of_builds(&[earlier(), earlier(), earlier()]);
     let file = TIED.replace("FOLDER", &c.world.dir().join("srv").display().to_string());
@@ -112,7 +112,7 @@ fn mixed_builds_keep_the_tasks_and_data_of_stacks() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build: tests/run long builds"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_return_and_roll_back_each_others_deploys() {
     let mut c = Cluster::form_of_builds(&[earlier()]);
     let file = "services: {web: {image: IMAGE, command: sleep 901, stop_signal: SIGKILL, deploy: {update_config: {monitor: 2s}}}}";

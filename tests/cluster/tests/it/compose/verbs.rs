@@ -228,7 +228,7 @@ fn a_one_off_command_has_the_settings_of_its_service() {
 }
 
 #[test]
-#[ignore = "waits for a lease to end: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_killed_one_off_command_leaves_nothing_behind() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "shop", SHOP);
@@ -288,7 +288,7 @@ fn removing_a_stack_deletes_only_its_own_volumes() {
 }
 
 #[test]
-#[ignore = "waits for a node to be down: tests/run long stacks"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_rename_while_its_node_is_off_keeps_a_service() {
     let mut c = Cluster::form(1, 1);
     let other = c.hosts[1].docker_ok(&["info", "-f", "{{.Name}}"]);
@@ -336,7 +336,7 @@ configs: {schema: {content: "CREATE TABLE settings (name text);"}}
 
 /// The manual's commands for a major upgrade.
 #[test]
-#[ignore = "needs the PostgreSQL image: tests/run long stacks"]
+#[ignore = "needs the PostgreSQL image"]
 fn postgres_is_upgraded_to_a_new_major_version() {
     let c = Cluster::form(1, 0);
     let p = Project::new(&c.hosts[0], "shop", POSTGRES);

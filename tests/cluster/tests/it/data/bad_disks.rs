@@ -90,7 +90,7 @@ fn read_shop(host: &Host) -> String {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stack_is_restored_on_a_completely_full_disk() {
     let c = deploy_shop(1, "data");
     let (host, worker) = (&c.hosts[0], &c.hosts[1]);
@@ -108,7 +108,7 @@ fn a_stack_is_restored_on_a_completely_full_disk() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stack_leaves_a_full_disk_on_request() {
     let c = deploy_shop(2, "data");
     let host = &c.hosts[0];
@@ -123,7 +123,7 @@ fn a_stack_leaves_a_full_disk_on_request() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stack_leaves_a_dead_disk() {
     for directory in ["data/volumes", "data"] {
         let c = deploy_shop(2, directory);
@@ -137,7 +137,7 @@ fn a_stack_leaves_a_dead_disk() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_container_is_restored_after_a_full_and_a_dead_disk() {
     let mut world = World::new();
     let mut host = single_host(&mut world);
@@ -170,7 +170,7 @@ fn a_container_is_restored_after_a_full_and_a_dead_disk() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn containers_do_not_reach_the_kept_versions_of_a_mount_point() {
     let mut world = World::new();
     let mut host = single_host(&mut world);

@@ -17,7 +17,7 @@ fn script(directory: &Path, text: &str) -> String {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn files_that_fill_most_of_ext4_are_backed_up_and_restored() {
     const SUMS: &str = "sha256sum big/*; stat -c '%n %h %a %y' big/*";
     let mut world = World::new();
@@ -69,7 +69,7 @@ fn files_that_fill_most_of_ext4_are_backed_up_and_restored() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_disk_from_before_the_newest_backup_waits() {
     let mut c = Cluster::form(1, 0);
     c.hosts[0].stop();
@@ -130,7 +130,7 @@ volumes: {data: }
 "#;
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn host_folders_move_with_their_stack_and_overwrite_nothing() {
     let mut c = Cluster::form_with_tool(1, 1, Tool::Restic);
     let srv = c.hosts[0].dir().join("srv");

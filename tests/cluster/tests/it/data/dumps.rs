@@ -50,7 +50,7 @@ fn follow(host: &Host, commands: &[String], client: &str, await_server: impl Fn(
 }
 
 #[test]
-#[ignore = "needs PostgreSQL: tests/run long data"]
+#[ignore = "needs PostgreSQL"]
 fn the_printed_commands_give_postgres_exactly_its_dump() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -83,7 +83,7 @@ fn the_printed_commands_give_postgres_exactly_its_dump() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_containers_dump_replaces_only_the_databases_folder() {
     let mut world = World::new();
     let host = &single_host(&mut world);

@@ -63,7 +63,7 @@ fn a_stop_during_a_stuck_update_restarts_the_working_version() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_removed_stack_returns_with_its_working_version() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -77,7 +77,7 @@ fn a_removed_stack_returns_with_its_working_version() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_mistyped_constraint_prevents_no_restore() {
     let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);
     create_db(
@@ -114,19 +114,19 @@ fn fails_over_after(update: impl Fn(&Host)) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stuck_update_prevents_no_failover() {
     fails_over_after(|host| stall_update(host, TYPO));
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_paused_update_prevents_no_failover() {
     fails_over_after(|host| pause_update(host, &format!("{TOO_LARGE} {PAUSES}")));
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_volume_of_a_rejected_task_prevents_no_failover() {
     let mounts = "--mount-add src=new,dst=/new --mount-add type=bind,src=/missing,dst=/conf,readonly";
     fails_over_after(|host| pause_update(host, mounts));

@@ -28,7 +28,7 @@ fn host_with_inner_disk(world: &mut World) -> Host {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_whole_restore_needs_the_inner_disk() {
     let mut world = World::new();
     let host = host_with_inner_disk(&mut world);
@@ -42,7 +42,7 @@ fn a_whole_restore_needs_the_inner_disk() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn containers_do_not_reach_a_kept_version_on_an_inner_disk() {
     let mut world = World::new();
     let host = host_with_inner_disk(&mut world);
@@ -58,7 +58,7 @@ fn containers_do_not_reach_a_kept_version_on_an_inner_disk() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_container_without_its_disk_is_not_listed_as_protected() {
     let mut world = World::new();
     let host = host_with_inner_disk(&mut world);
@@ -70,7 +70,7 @@ fn a_container_without_its_disk_is_not_listed_as_protected() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_dead_disk_with_a_stacks_folder_is_named() {
     let mut c = Cluster::form(1, 0);
     c.hosts[0].stop();
@@ -96,7 +96,7 @@ fn a_dead_disk_with_a_stacks_folder_is_named() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_recreated_folder_expires_no_earlier_snapshot() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -117,7 +117,7 @@ fn a_recreated_folder_expires_no_earlier_snapshot() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_without_an_anonymous_volume_fails_unless_that_is_accepted() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -173,7 +173,7 @@ fn recover_folder_and_volume() -> Cluster {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stack_that_was_removed_after_a_recovery_is_not_restored() {
     let c = recover_folder_and_volume();
     let manager = &c.hosts[2];

@@ -121,7 +121,7 @@ fn await_kept(c: &Cluster, host: &Host, content: &str) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_reverted_manager_undoes_no_failover() {
     let mut c = Cluster::form(1, 2);
     let (owner, standby) = revert_failover(&mut c, Duration::ZERO);
@@ -132,7 +132,7 @@ fn a_reverted_manager_undoes_no_failover() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_forgotten_failover_replaces_no_data_that_serves() {
     let mut c = Cluster::form(1, 2);
     let (owner, standby) = revert_failover(&mut c, Duration::from_secs(32));
@@ -162,7 +162,7 @@ fn a_forgotten_failover_replaces_no_data_that_serves() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_retired_owner_tells_a_reverted_manager_of_the_failover() {
     let mut c = Cluster::form(1, 2);
     let (owner, standby) = fail_over_after_image(&mut c);
@@ -190,7 +190,7 @@ fn disputed_failover() -> (Cluster, usize, usize) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_user_accepts_the_failover_that_a_restricted_worker_reports() {
     let (c, owner, standby) = disputed_failover();
     promote_to(&c, standby);
@@ -200,7 +200,7 @@ fn a_user_accepts_the_failover_that_a_restricted_worker_reports() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_user_rejects_the_failover_that_a_restricted_worker_reports() {
     let (c, owner, standby) = disputed_failover();
     shoal(&c.hosts[0], "service standby --reset db.1", 0, &[]);
@@ -210,7 +210,7 @@ fn a_user_rejects_the_failover_that_a_restricted_worker_reports() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_recovery_undoes_no_failover() {
     let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);
     add_default_target(&c.hosts[0], &c.world);
@@ -238,7 +238,7 @@ fn a_recovery_undoes_no_failover() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_state_from_before_a_failover_waits_for_a_choice() {
     let (c, owner, standby) = recover_earlier_state();
     rejoin(&c, standby);
@@ -256,7 +256,7 @@ fn a_state_from_before_a_failover_waits_for_a_choice() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_old_owner_alone_yields_to_later_snapshots() {
     let (c, owner, _) = recover_earlier_state();
     shoal(

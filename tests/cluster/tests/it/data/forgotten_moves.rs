@@ -63,7 +63,7 @@ fn move_and_write(c: &Cluster) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_reverted_manager_does_not_start_on_the_original() {
     let (mut c, folder) = deployed();
     c.hosts[0].stop();
@@ -126,7 +126,7 @@ fn await_move(manager: &Host, text: &str) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn one_command_returns_from_a_target_that_dies_during_the_watch() {
     let mut c = watched("5s");
     c.hosts[2].crash();
@@ -149,7 +149,7 @@ fn one_command_returns_from_a_target_that_dies_during_the_watch() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn volume_use_unlocks_a_kept_original() {
     let c = watched("1h");
     let (manager, choose) = (&c.hosts[0], format!("volume use {}/app_data", name(&c.hosts[1])));
@@ -216,19 +216,19 @@ fn revert_to_unfinished_moves(is_target_down: bool) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_reverted_manager_undoes_no_move_that_was_used() {
     revert_to_unfinished_moves(false);
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_reverted_manager_waits_for_the_target_of_a_move() {
     revert_to_unfinished_moves(true);
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_recovery_does_not_restore_over_moved_data() {
     let (mut c, folder) = deployed();
     let target = format!("{} --key-file key", c.world.dir().join("target").display());

@@ -37,7 +37,7 @@ fn await_file(path: &Path) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_broken_dump_costs_neither_the_files_nor_the_last_dump() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -96,7 +96,7 @@ fn a_broken_dump_costs_neither_the_files_nor_the_last_dump() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_container_without_a_disk_in_its_folder_is_not_backed_up() {
     unshare_mounts();
     let mut world = World::new();
@@ -126,7 +126,7 @@ fn a_container_without_a_disk_in_its_folder_is_not_backed_up() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restart_policy_waits_for_the_disk_of_a_folder() {
     unshare_mounts();
     let mut world = World::new();
@@ -168,7 +168,7 @@ fn a_restart_policy_waits_for_the_disk_of_a_folder() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_replica_waits_for_an_inner_disk_and_a_network_mount() {
     unshare_mounts();
     let c = Cluster::form(1, 0);
@@ -209,7 +209,7 @@ fn a_replica_waits_for_an_inner_disk_and_a_network_mount() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_global_service_is_saved_and_restored_on_each_node() {
     let c = Cluster::form_with_tool(1, 1, Tool::Restic);
     let (manager, worker) = (&c.hosts[0], &c.hosts[1]);

@@ -18,7 +18,7 @@ fn script(directory: &Path, text: &str) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn only_an_admin_shortens_or_deletes_the_history() {
     let c = Cluster::form_with_tool(1, 1, Tool::Restic);
     let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
@@ -87,7 +87,7 @@ fn only_an_admin_shortens_or_deletes_the_history() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_emptied_volume_and_a_removed_target_end_no_series() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -141,7 +141,7 @@ fn an_emptied_volume_and_a_removed_target_end_no_series() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_damaged_repository_is_noticed_and_repaired() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -224,7 +224,7 @@ fn a_damaged_repository_is_noticed_and_repaired() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_new_leader_finishes_a_requested_backup() {
     let mut c = Cluster::form_with_tool(1, 1, Tool::Restic);
     add_target(&c.hosts[0], c.world.dir());
@@ -251,7 +251,7 @@ fn a_new_leader_finishes_a_requested_backup() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_clone_of_a_server_leaves_the_snapshots_of_the_original_alone() {
     for has_swarm in [false, true] {
         let mut world = World::new();

@@ -12,7 +12,7 @@ use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, Tool, World, eventually};
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_volume_on_its_own_disk_is_restored_there() {
     unshare_mounts();
     let mut world = World::new();
@@ -67,7 +67,7 @@ fn a_volume_on_its_own_disk_is_restored_there() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_reverted_server_supersedes_none_of_its_later_snapshots() {
     let mut world = World::new();
     let mut host = single_host(&mut world);
@@ -133,7 +133,7 @@ fn replace_host(c: &mut Cluster) -> Host {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_project_that_became_a_stack_in_place_is_recovered() {
     for restore in ["backup restore --all", "data restore blog"] {
         let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
@@ -153,7 +153,7 @@ fn a_project_that_became_a_stack_in_place_is_recovered() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_earlier_rollback_holds_no_service_after_a_recovery() {
     let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let project = Project::new(&c.hosts[0], "blog", BLOG);
@@ -168,7 +168,7 @@ fn an_earlier_rollback_holds_no_service_after_a_recovery() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_recovery_during_a_paused_update_starts_the_working_version() {
     for restore in ["backup restore --all", "data restore blog"] {
         let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
@@ -184,7 +184,7 @@ fn a_recovery_during_a_paused_update_starts_the_working_version() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_recovery_during_a_stuck_update_starts_the_working_version() {
     let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -197,7 +197,7 @@ fn a_recovery_during_a_stuck_update_starts_the_working_version() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_fails_if_the_service_rejects_the_data() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -217,7 +217,7 @@ fn a_restore_fails_if_the_service_rejects_the_data() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_recovered_host_stays_append_only_and_names_other_targets() {
     let mut world = World::new();
     let (old, new) = (&single_host(&mut world), &single_host(&mut world));
@@ -241,7 +241,7 @@ fn a_recovered_host_stays_append_only_and_names_other_targets() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn without_managers_no_replica_starts_on_an_unmounted_disk() {
     unshare_mounts();
     let mut c = Cluster::form(1, 1);

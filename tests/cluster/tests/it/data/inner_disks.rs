@@ -13,7 +13,7 @@ use shoal_tests_harness::World;
 const FILES: &str = "/d/db /d/a/f /d/a/media/m /d/a/media/deep/n /d/cache/c";
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_folder_is_restored_around_and_onto_its_inner_disks() {
     let mut world = World::new();
     let mut host = single_host(&mut world);

@@ -14,7 +14,7 @@ const KINDS: &str = "--format {{.Kind}}";
 const DB: &str = "--stop-signal KILL --mount src=shop_data,dst=/d --label com.docker.stack.namespace=shop";
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_single_host_lists_its_versions_without_its_target() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -69,7 +69,7 @@ fn a_single_host_lists_its_versions_without_its_target() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_list_obeys_roles_and_outlasts_a_hung_node() {
     let c = Cluster::form(1, 1);
     let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
@@ -116,7 +116,7 @@ fn begin_backup(host: &Host) -> Child {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn services_start_again_after_a_killed_volume_backup() {
     let mut c = Cluster::form(1, 1);
     c.sleepers(0, "shop_db", 1, &words(DB));
@@ -139,7 +139,7 @@ fn services_start_again_after_a_killed_volume_backup() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn a_volume_backup_stops_services_with_mixed_builds() {
     for builds in [[earlier(), None], [None, earlier()]] {
         let c = Cluster::form_of_builds(&builds);

@@ -9,7 +9,7 @@ use shoal_tests_harness::{Tool, eventually, run_ok};
 use std::process::Command;
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_former_owner_is_preferred_to_an_older_snapshot() {
     let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);
     add_target(&c.hosts[0], c.world.dir());
@@ -41,7 +41,7 @@ fn a_former_owner_is_preferred_to_an_older_snapshot() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_reverted_volume_is_neither_copied_nor_moved() {
     let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);
     add_target(&c.hosts[0], c.world.dir());

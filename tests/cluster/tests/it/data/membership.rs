@@ -25,7 +25,7 @@ fn back_up_all(host: &Host) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_node_reports_the_backups_that_end_with_its_membership() {
     let mut c = Cluster::form_with_tool(2, 2, Tool::Restic);
     for (index, host) in c.hosts.iter().enumerate().skip(1) {
@@ -53,7 +53,7 @@ fn a_node_reports_the_backups_that_end_with_its_membership() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_swarm_reports_the_backups_that_a_join_has_ended() {
     let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let (host, manager) = (&single_host(&mut c.world), &c.hosts[0]);

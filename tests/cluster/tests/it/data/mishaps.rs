@@ -68,7 +68,7 @@ fn a_stack_that_starts_afresh_is_backed_up_beside_its_former_data() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_removed_stack_is_recreated_for_its_dump() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -105,7 +105,7 @@ fn a_removed_stack_is_recreated_for_its_dump() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_that_waits_for_a_task_is_cancelled() {
     let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -152,7 +152,7 @@ fn a_restore_that_waits_for_a_task_is_cancelled() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_folder_from_before_the_newest_backup_waits() {
     let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
     script(
@@ -185,7 +185,7 @@ fn a_folder_from_before_the_newest_backup_waits() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_restarts_the_users_of_a_folder_under_any_name() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -228,7 +228,7 @@ fn a_restore_restarts_the_users_of_a_folder_under_any_name() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_standby_outlasts_a_mass_deletion_and_its_owner() {
     let mut c = Cluster::form(1, 2);
     let options = "-l shoal.volumes.standby=1s -l shoal.volumes.max-freeze=20s --constraint node.role==worker --mount src=data,dst=/data";
@@ -255,7 +255,7 @@ fn a_standby_outlasts_a_mass_deletion_and_its_owner() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_standby_follows_a_restore_and_gets_its_folder_from_a_snapshot() {
     let mut c = Cluster::form_with_tool(1, 2, Tool::Restic);
     let host = &c.hosts[0];
@@ -308,7 +308,7 @@ fn a_standby_follows_a_restore_and_gets_its_folder_from_a_snapshot() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_removal_of_a_version_names_the_files_that_remain() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -335,7 +335,7 @@ fn the_removal_of_a_version_names_the_files_that_remain() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_removed_stacks_restore_repeats_no_completed_job() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -359,7 +359,7 @@ fn a_removed_stacks_restore_repeats_no_completed_job() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_warns_that_the_last_snapshot_is_gone() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];

@@ -1,4 +1,4 @@
-//! A stack's data and its versions. These tests run with `tests/run promises`, and as the part `data` of `tests/long`.
+//! A stack's data and its versions.
 
 mod bad_disks;
 mod disks;

@@ -20,7 +20,7 @@ fn start(host: &Host, options: &str) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn nested_folders_keep_their_own_versions() {
     let mut world = World::new();
     let (host, new) = (single_host(&mut world), single_host(&mut world));
@@ -61,7 +61,7 @@ fn nested_folders_keep_their_own_versions() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_database_stays_with_its_journal_and_a_sidecar_with_its_network() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -101,7 +101,7 @@ services:
 "#;
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_project_folder_returns_to_the_time_before_a_new_service() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -131,7 +131,7 @@ fn a_project_folder_returns_to_the_time_before_a_new_service() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn excluded_paths_and_inner_versions_stay_in_place() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -167,7 +167,7 @@ fn excluded_paths_and_inner_versions_stay_in_place() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_plan_names_the_mounts_that_differ_from_the_snapshot() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -201,7 +201,7 @@ fn the_plan_names_the_mounts_that_differ_from_the_snapshot() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_shell_in_a_restored_folder_does_not_serve_the_kept_version() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -233,7 +233,7 @@ fn a_shell_in_a_restored_folder_does_not_serve_the_kept_version() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stack_restores_the_snapshots_of_the_project_that_it_was() {
     let mut world = World::new();
     let host = &single_host(&mut world);
@@ -285,7 +285,7 @@ fn a_stack_restores_the_snapshots_of_the_project_that_it_was() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_removed_stack_leaves_its_successors_data_alone() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -309,7 +309,7 @@ fn a_removed_stack_leaves_its_successors_data_alone() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_containers_data_is_found_under_each_of_its_names() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -344,7 +344,7 @@ fn a_containers_data_is_found_under_each_of_its_names() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_removed_stack_is_restored_without_the_project_that_it_was() {
     const FILE: &str = r#"
 services:
@@ -382,7 +382,7 @@ volumes: {data: }
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_project_folder_can_have_automatic_failover() {
     let c = Cluster::form(3, 0);
     let host = &c.hosts[0];

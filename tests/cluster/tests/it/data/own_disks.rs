@@ -50,7 +50,7 @@ fn await_kept(host: &Host, text: &str) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_volume_moves_between_its_own_disks() {
     unshare_mounts();
     for points in [[Some("_data"), None], [Some(""), Some("_data")]] {
@@ -87,7 +87,7 @@ fn a_volume_moves_between_its_own_disks() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_standby_is_promoted_onto_the_disk_of_its_volume() {
     unshare_mounts();
     let mut c = Cluster::form(1, 2);
@@ -119,7 +119,7 @@ fn a_standby_is_promoted_onto_the_disk_of_its_volume() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_folder_that_is_used_in_place_moves_as_advised() {
     let mut c = Cluster::form(1, 1);
     let folder = c.hosts[0].dir().join("projects/blog/data");

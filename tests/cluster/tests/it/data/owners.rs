@@ -29,7 +29,7 @@ pub(super) fn add_default_target(host: &Host, world: &World) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_committed_copy_of_a_container_has_its_own_backups() {
     let mut world = World::new();
     let host = &single_host(&mut world);
@@ -77,7 +77,7 @@ fn check_separate_restores(host: &Host, shop: &str, proxy: &str) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_project_that_reads_anothers_volume_does_not_own_it() {
     let mut world = World::new();
     let host = &single_host(&mut world);
@@ -103,7 +103,7 @@ fn a_project_that_reads_anothers_volume_does_not_own_it() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stack_that_reads_anothers_volume_does_not_own_it() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];

@@ -51,7 +51,7 @@ fn await_shop(host: &Host, items: &str) {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL: tests/run long data"]
+#[ignore = "needs PostgreSQL"]
 fn postgres_in_a_host_folder_is_recovered_and_opens_beside_yesterdays() {
     let mut c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let (old, srv) = (&c.hosts[0], c.world.dir().join("srv"));
@@ -137,7 +137,7 @@ fn postgres_in_a_host_folder_is_recovered_and_opens_beside_yesterdays() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_hosts_backups_outlive_its_swarm() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -199,7 +199,7 @@ fn recover_beside_a_survivor() -> Cluster {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_list_names_a_survivor_that_joins_after_the_restore() {
     let c = recover_beside_a_survivor();
     let manager = &c.hosts[2];
@@ -216,7 +216,7 @@ fn the_list_names_a_survivor_that_joins_after_the_restore() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_recovery_leaves_the_newer_data_of_a_surviving_worker_alone() {
     let c = recover_beside_a_survivor();
     let manager = &c.hosts[2];

@@ -46,7 +46,7 @@ fn await_nothing(host: &Host, line: &str) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_snapshot_of_a_stack_restores_its_whole_run() {
     let c = saved_shop(1);
     let (host, worker) = (&c.hosts[0], &c.hosts[1]);
@@ -65,7 +65,7 @@ fn a_snapshot_of_a_stack_restores_its_whole_run() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_removed_stack_returns_with_its_services() {
     let c = saved_shop(1);
     let host = &c.hosts[0];
@@ -77,7 +77,7 @@ fn a_removed_stack_returns_with_its_services() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_without_the_owner_keeps_the_newer_standby() {
     let mut c = saved_shop(3);
     shoal(
@@ -102,7 +102,7 @@ fn a_restore_without_the_owner_keeps_the_newer_standby() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn status_names_a_container_that_no_label_protects() {
     let mut world = World::new();
     let host = &single_host(&mut world);
@@ -112,7 +112,7 @@ fn status_names_a_container_that_no_label_protects() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_target_that_is_added_again_advises_no_restore() {
     let mut world = World::new();
     let host = &single_host(&mut world);
@@ -129,7 +129,7 @@ fn a_target_that_is_added_again_advises_no_restore() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn volume_rm_names_the_node_that_has_the_volume() {
     let c = saved_shop(1);
     shoal(&c.hosts[0], "stack rm shop", 0, &[]);

@@ -75,7 +75,7 @@ fn read(host: &Host, stack: &str) -> String {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stack_returns_to_one_run_and_back_again() {
     let c = deploy_shop();
     let host = &c.hosts[0];
@@ -139,7 +139,7 @@ fn a_stack_returns_to_one_run_and_back_again() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_outlives_its_leader_and_recreates_a_removed_stack() {
     let mut c = deploy_shop();
     let host = &c.hosts[0];
@@ -185,7 +185,7 @@ fn a_restore_outlives_its_leader_and_recreates_a_removed_stack() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_standby_becomes_live_and_the_owners_writes_are_kept() {
     let c = Cluster::form(1, 1);
     let host = &c.hosts[0];
@@ -213,7 +213,7 @@ fn a_standby_becomes_live_and_the_owners_writes_are_kept() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn containers_lose_live_data_only_to_a_verified_snapshot() {
     let mut world = World::new();
     let (host, new) = (single_host(&mut world), single_host(&mut world));
@@ -293,7 +293,7 @@ volumes: {data: }
 "#;
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_upgrade_is_undone_with_its_data_in_the_advised_order() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];

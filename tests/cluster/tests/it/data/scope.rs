@@ -71,7 +71,7 @@ pub(super) fn advice(host: &Host) -> String {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn binds_are_saved_without_their_cache_to_two_targets() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -116,7 +116,7 @@ fn binds_are_saved_without_their_cache_to_two_targets() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_dump_names_the_volumes_that_it_omits_or_saves_them() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -171,7 +171,7 @@ fn a_dump_names_the_volumes_that_it_omits_or_saves_them() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_default_target_saves_a_stack_in_one_run_from_one_point() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -254,7 +254,7 @@ fn a_default_target_saves_a_stack_in_one_run_from_one_point() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_bind_that_cannot_be_copied_is_named_and_the_rest_is_saved() {
     let mut world = World::new();
     let host = single_host(&mut world);
@@ -309,7 +309,7 @@ fn a_bind_that_cannot_be_copied_is_named_and_the_rest_is_saved() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_subpath_or_an_unmounted_disk_puts_no_other_files_into_a_backup() {
     // The daemon inherits this thread's mount namespace.
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).expect("a mount namespace of its own");

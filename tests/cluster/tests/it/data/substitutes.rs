@@ -58,7 +58,7 @@ pub(super) fn mount(point: &Path) -> Mounted {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_task_starts_on_what_an_unmounted_disk_has_covered() {
     // The daemon inherits this thread's mount namespace.
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).expect("a mount namespace of its own");
@@ -167,7 +167,7 @@ fn no_task_starts_on_what_an_unmounted_disk_has_covered() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn links_renames_and_new_images_are_refused_before_a_write() {
     let c = Cluster::form(1, 0);
     let host = &c.hosts[0];
@@ -231,7 +231,7 @@ fn links_renames_and_new_images_are_refused_before_a_write() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn backups_continue_without_the_member_that_had_the_label() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -260,7 +260,7 @@ fn backups_continue_without_the_member_that_had_the_label() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_prune_removes_a_copy_that_other_data_has_displaced() {
     let mut c = Cluster::form(1, 1);
     let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
@@ -305,7 +305,7 @@ fn no_prune_removes_a_copy_that_other_data_has_displaced() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_replica_of_dockers_stack_waits_for_its_host_folder() {
     let mut c = Cluster::form(1, 1);
     let (manager, worker) = (name(&c.hosts[0]), name(&c.hosts[1]));
@@ -349,7 +349,7 @@ fn a_replica_of_dockers_stack_waits_for_its_host_folder() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_replica_of_dockers_stack_leaves_its_files_only_on_request() {
     let c = Cluster::form(1, 1);
     let host = &c.hosts[0];
@@ -413,7 +413,7 @@ fn a_replica_of_dockers_stack_leaves_its_files_only_on_request() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn start_first_gives_a_stacks_files_no_second_server() {
     let c = Cluster::form(1, 0);
     let host = &c.hosts[0];

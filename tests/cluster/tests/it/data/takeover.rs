@@ -61,7 +61,7 @@ fn change_build(c: &mut Cluster, build: Option<&std::path::Path>) {
 }
 
 #[test]
-#[ignore = "needs the previous release: tests/run long data"]
+#[ignore = "needs the previous release"]
 fn a_running_cluster_is_taken_over_and_can_go_back() {
     let mut c = Cluster::form_prepared(1, 1, |host| {
         host.programs = earlier();

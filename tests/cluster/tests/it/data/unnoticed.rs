@@ -20,7 +20,7 @@ fn await_problem(host: &Host, phrase: &str) {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_reverted_host_or_disk_is_reported_at_the_start() {
     for (disk, phrase) in [
         ("data", "a later backup"),
@@ -45,7 +45,7 @@ fn a_reverted_host_or_disk_is_reported_at_the_start() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn without_managers_no_replica_starts_on_a_reverted_disk() {
     let mut c = Cluster::form_with_tool(1, 1, Tool::Restic);
     add_default_target(&c.hosts[0], &c.world);
@@ -77,7 +77,7 @@ fn without_managers_no_replica_starts_on_a_reverted_disk() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_paused_update_ends_no_backup_and_a_copy_outlasts_prunes() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];

@@ -25,7 +25,7 @@ fn await_takeover(clients: &Clients, host: usize) {
 }
 
 #[test]
-#[ignore = "waits for leases and holds"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stopped_daemon_leaves_the_task_running() {
     let mut c = Cluster::form(1, 2);
     create_server(&c, ON_WORKERS);
@@ -73,7 +73,7 @@ fn with_standby_on_the_manager() -> (Cluster, Clients, String) {
 }
 
 #[test]
-#[ignore = "waits for leases and holds"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_standby_on_the_only_manager_is_named() {
     let (c, _clients, warnings) = with_standby_on_the_manager();
     has(&warnings, "fewer than three managers");
@@ -82,7 +82,7 @@ fn a_standby_on_the_only_manager_is_named() {
 }
 
 #[test]
-#[ignore = "waits for leases and holds"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_shutdown_fails_over_with_every_write() {
     let (mut c, mut clients, _) = with_standby_on_the_manager();
     assert_eq!(c.hosts[1].shut_down(), Some(0));
@@ -94,7 +94,7 @@ fn a_shutdown_fails_over_with_every_write() {
 }
 
 #[test]
-#[ignore = "waits for leases and holds"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_dead_disk_fails_over() {
     // The daemons inherit this thread's mount namespace.
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).expect("a mount namespace of its own");
@@ -131,7 +131,7 @@ fn a_dead_disk_fails_over() {
 }
 
 #[test]
-#[ignore = "waits for leases and holds"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_failover_undoes_a_volume_restore() {
     let mut c = Cluster::form(1, 2);
     create_server(&c, &format!("{ON_WORKERS} --stop-signal KILL"));

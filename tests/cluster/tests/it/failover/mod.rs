@@ -1,4 +1,4 @@
-//! Automatic failover to a standby copy. `tests/run long failover` also runs the ignored tests.
+//! Automatic failover to a standby copy.
 
 mod clients;
 mod faults;
@@ -107,7 +107,7 @@ fn a_lost_quorum_freezes_nothing_and_an_isolated_owner_is_replaced() {
 }
 
 #[test]
-#[ignore = "needs runc"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn freezes_work_with_an_external_runtime() {
     let config = r#"{"runtimes": {"other": {"path": "runc"}}, "service-allow": ["runtime"]}"#;
     lose_quorum_then_owner(
@@ -168,7 +168,7 @@ fn lose_quorum_then_owner(mut c: Cluster, options: &str) {
 }
 
 #[test]
-#[ignore = "takes 30 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn other_nodes_drop_the_traffic_of_a_task_that_outslept_its_lease() {
     let mut c = Cluster::form(1, 2);
     create_server(&c, &format!("{ON_WORKERS} --publish 7001:{PORT}"));
@@ -221,7 +221,7 @@ fn other_nodes_drop_the_traffic_of_a_task_that_outslept_its_lease() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_need_a_restart_only_if_the_shim_cannot_freeze() {
     let mut c = Cluster::form_of_builds(&vec![earlier(); 2]);
     c.sleepers(0, "db", 1, &["--mount=src=data,dst=/data"]);

@@ -10,7 +10,7 @@ use shoal_tests_harness::{eventually, run, run_ok};
 use std::time::Instant;
 
 #[test]
-#[ignore = "waits for a lease"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_take_over_ends_the_renewals_at_the_standby() {
     let mut c = Cluster::form(1, 2);
     create_server(&c, ON_WORKERS);

@@ -7,7 +7,7 @@ use shoal_tests_harness::{eventually, run_ok};
 use std::time::Instant;
 
 #[test]
-#[ignore = "waits for two grace periods"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stopping_leader_or_follower_announces_its_return() {
     let mut c = Cluster::form(3, 0);
     c.await_ready(3);

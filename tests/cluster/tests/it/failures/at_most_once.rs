@@ -162,7 +162,7 @@ fn commands_on_containers_cause_no_second_writer() {
 }
 
 #[test]
-#[ignore = "needs runc"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_lease_holds_with_an_external_runtime() {
     let config = r#"{"runtimes": {"other": {"path": "runc"}}, "service-allow": ["runtime"]}"#;
     let mut c = Cluster::form_with(1, 2, config);
@@ -184,7 +184,7 @@ fn a_lease_holds_with_an_external_runtime() {
 }
 
 #[test]
-#[ignore = "takes 30 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_change_of_role_interrupts_neither_heartbeats_nor_leases() {
     let c = Cluster::form(3, 0);
     let options = [
@@ -214,7 +214,7 @@ fn a_change_of_role_interrupts_neither_heartbeats_nor_leases() {
 }
 
 #[test]
-#[ignore = "waits for a lease"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_take_over_waits_for_the_former_machines_lease() {
     let mut c = Cluster::form(1, 1);
     let mut copy = copy_of(&mut c, 1);

@@ -21,7 +21,7 @@ fn status(host: &Host) -> String {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_leader_that_cannot_be_called_hands_over() {
     let c = Cluster::form(3, 1);
     assert_eq!(c.leader(0), Some(0));
@@ -57,7 +57,7 @@ fn a_leader_that_cannot_be_called_hands_over() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_leader_without_a_possible_successor_names_its_port() {
     let c = Cluster::form(2, 0);
     close_port(&c.hosts[0]);

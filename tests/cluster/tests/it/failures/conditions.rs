@@ -28,7 +28,7 @@ fn hung_writes_of_containers_do_not_stop_heartbeats() {
 }
 
 #[test]
-#[ignore = "takes a minute: tests/run long failures"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_manager_reports_its_hung_disk() {
     let c = with_slow_disks(Cluster::form(3, 0));
     for (service, offset) in [("follower", 1), ("leader", 0)] {
@@ -45,7 +45,7 @@ fn a_manager_reports_its_hung_disk() {
 }
 
 #[test]
-#[ignore = "takes 30 s: tests/run long failures"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stateless_service_leaves_a_hung_disk() {
     let c = with_slow_disks(Cluster::form(1, 1));
     let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
@@ -74,7 +74,7 @@ fn a_stateless_service_leaves_a_hung_disk() {
 }
 
 #[test]
-#[ignore = "takes 30 s: tests/run long failures"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_node_with_a_hung_disk_follows_the_tasks_of_others() {
     let c = with_slow_disks(Cluster::form(1, 1));
     let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
@@ -94,7 +94,7 @@ fn a_node_with_a_hung_disk_follows_the_tasks_of_others() {
 }
 
 #[test]
-#[ignore = "takes 30 s: tests/run long failures"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_drain_takes_a_leased_replica_off_a_hung_disk() {
     let c = with_slow_disks(Cluster::form(1, 1));
     let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
@@ -122,7 +122,7 @@ fn a_drain_takes_a_leased_replica_off_a_hung_disk() {
 }
 
 #[test]
-#[ignore = "needs four nodes: tests/run long failures"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn info_warns_during_a_mass_silence() {
     let c = Cluster::form(1, 3);
     for is_cut in [true, false] {

@@ -121,7 +121,7 @@ fn requests_avoid_a_node_with_a_blocked_data_path() {
 }
 
 #[test]
-#[ignore = "the other direction of a default test"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn requests_avoid_a_node_that_cannot_send() {
     blocked_node_is_avoided("output");
 }
@@ -153,7 +153,7 @@ fn blocked_node_is_avoided(hook: &str) {
 }
 
 #[test]
-#[ignore = "takes 25 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_only_replica_behind_a_blocked_data_path_gets_a_spare() {
     let mut cluster = Cluster::form(1, 2);
     let client = cluster.world.host();
@@ -181,7 +181,7 @@ fn an_only_replica_behind_a_blocked_data_path_gets_a_spare() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_application_leaves_the_broken_path_to_its_database() {
     for (option, port) in [("--attachable", 4789), ("--opt=encrypted", 4790)] {
         let mut cluster = Cluster::form(1, 2);
@@ -232,7 +232,7 @@ fn an_application_leaves_the_broken_path_to_its_database() {
 }
 
 #[test]
-#[ignore = "watches for 45 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_node_is_blamed_for_loss_or_its_peers() {
     let (cluster, client) = serving(2);
     let assert_none_blamed = |seconds| {
@@ -266,7 +266,7 @@ fn no_node_is_blamed_for_loss_or_its_peers() {
 }
 
 #[test]
-#[ignore = "takes 20 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_host_cut_from_all_managers_responds_to_a_worker() {
     let cluster = Cluster::form(3, 2);
     cluster.sleepers(0, "app", 5, &[SPREAD]);
@@ -283,7 +283,7 @@ fn a_host_cut_from_all_managers_responds_to_a_worker() {
 }
 
 #[test]
-#[ignore = "takes 10 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_host_responds_although_the_leaders_data_path_is_blocked() {
     let (cluster, _client) = serving(3);
     filter(&cluster.hosts[0], "input", BLOCK);
@@ -293,7 +293,7 @@ fn a_host_responds_although_the_leaders_data_path_is_blocked() {
 
 /// As with a daemon or shims of an earlier release.
 #[test]
-#[ignore = "takes 25 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn without_a_beacon_the_tasks_answer_for_their_host() {
     let mut cluster = Cluster::form(1, 2);
     filter(
@@ -328,7 +328,7 @@ fn without_a_beacon_the_tasks_answer_for_their_host() {
 }
 
 #[test]
-#[ignore = "takes 15 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn names_avoid_tasks_behind_a_blocked_tunnel() {
     let cluster = Cluster::form(1, 1);
     let host = &cluster.hosts[0];
@@ -344,7 +344,7 @@ fn names_avoid_tasks_behind_a_blocked_tunnel() {
 }
 
 #[test]
-#[ignore = "takes 20 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_daemon_that_ends_and_starts_interrupts_no_request() {
     let (mut cluster, client) = serving(1);
     let addresses: Vec<String> = cluster.hosts.iter().map(|host| host.address.clone()).collect();
@@ -373,7 +373,7 @@ fn a_daemon_that_ends_and_starts_interrupts_no_request() {
 }
 
 #[test]
-#[ignore = "takes 20 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn replicas_on_an_overlay_are_held_and_avoided_without_their_daemon() {
     let mut cluster = Cluster::form(1, 1);
     for (name, option) in [("plain", "--attachable"), ("sealed", "--opt=encrypted")] {

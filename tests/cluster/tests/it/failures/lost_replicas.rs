@@ -27,7 +27,7 @@ pub(super) fn unplug_worker(c: &Cluster) {
 }
 
 #[test]
-#[ignore = "the simulation covers it in the fast tier"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_only_replica_starts_when_two_of_three_hosts_return() {
     let mut c = Cluster::form(3, 0);
     create_on_last_host(&c, 1, "--restart-condition any");
@@ -40,7 +40,7 @@ fn an_only_replica_starts_when_two_of_three_hosts_return() {
 }
 
 #[test]
-#[ignore = "the simulation covers it in the fast tier"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_replica_that_may_not_restart_runs_once() {
     let c = Cluster::form(1, 1);
     create_on_last_host(&c, 1, "--restart-condition none");
@@ -55,7 +55,7 @@ fn a_replica_that_may_not_restart_runs_once() {
 }
 
 #[test]
-#[ignore = "the simulation covers it in the fast tier"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn replacements_get_the_addresses_of_a_drained_node() {
     let c = Cluster::form(1, 1);
     ok(
@@ -71,7 +71,7 @@ fn replacements_get_the_addresses_of_a_drained_node() {
 }
 
 #[test]
-#[ignore = "takes half a minute"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_starting_replacement_stays_when_the_host_has_rebooted() {
     let mut c = Cluster::form(1, 1);
     ok(&c.hosts[0], "node update --availability pause host1");

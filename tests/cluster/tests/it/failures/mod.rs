@@ -1,4 +1,4 @@
-//! Partial failures: silent, stalled and half-broken nodes. `tests/run long failures` also runs the ignored tests.
+//! Partial failures: silent, stalled and half-broken nodes.
 
 mod announced_restart;
 mod at_most_once;

@@ -83,7 +83,7 @@ fn a_returning_node_keeps_what_was_not_replaced() {
 }
 
 #[test]
-#[ignore = "the simulation covers it in the fast tier"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_replica_with_a_volume_survives_three_cuts() {
     let c = Cluster::form(1, 1);
     c.sleepers(0, "db", 2, &["--mount=src=data,dst=/data"]);
@@ -96,7 +96,7 @@ fn a_replica_with_a_volume_survives_three_cuts() {
 }
 
 #[test]
-#[ignore = "the simulation covers it in the fast tier"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_returning_node_stops_before_it_starts() {
     let c = Cluster::form(1, 1);
     create(
@@ -110,7 +110,7 @@ fn a_returning_node_stops_before_it_starts() {
 }
 
 #[test]
-#[ignore = "the simulation covers it in the fast tier"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_job_that_completed_unobserved_does_not_run_again() {
     let c = Cluster::form(1, 1);
     create(
@@ -131,7 +131,7 @@ fn a_job_that_completed_unobserved_does_not_run_again() {
 }
 
 #[test]
-#[ignore = "the simulation covers it in the fast tier"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn lost_tasks_keep_their_version_in_a_paused_update() {
     let mut c = Cluster::form(1, 1);
     ok(&c.hosts[0], "node update --availability pause host1");
@@ -147,7 +147,7 @@ fn lost_tasks_keep_their_version_in_a_paused_update() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn replicas_stay_spread_after_a_power_loss() {
     let mut c = Cluster::form(3, 2);
     c.sleepers(0, "web", 10, &[]);
@@ -164,7 +164,7 @@ fn replicas_stay_spread_after_a_power_loss() {
 }
 
 #[test]
-#[ignore = "takes half a minute"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_site_returns_on_the_manager_when_both_workers_lose_power() {
     let mut c = Cluster::form(1, 2);
     let manager = ok(&c.hosts[0], "info -f {{.Swarm.NodeID}}");
@@ -186,7 +186,7 @@ fn a_site_returns_on_the_manager_when_both_workers_lose_power() {
 }
 
 #[test]
-#[ignore = "measures time, so it needs an idle machine"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_killed_hosts_tasks_run_elsewhere_within_five_seconds() {
     for (role, unplugged) in [
         ("leader", false),

@@ -150,7 +150,7 @@ fn faults_of_daemons_disturb_no_task() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stalled_manager_disturbs_no_task() {
     assert_undisturbed(Cluster::form(3, 2), |c| {
         for millis in [2_000, 3_000, 3_500, 4_000, 5_000, 7_000, 10_000] {
@@ -163,7 +163,7 @@ fn a_stalled_manager_disturbs_no_task() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stall_of_the_only_manager_disturbs_no_task() {
     assert_undisturbed(Cluster::form(1, 4), |c| {
         for millis in [
@@ -176,7 +176,7 @@ fn a_stall_of_the_only_manager_disturbs_no_task() {
 }
 
 #[test]
-#[ignore = "takes a minute"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_cut_off_follower_disturbs_no_task() {
     assert_undisturbed(Cluster::form(3, 2), |c| {
         let [leader, first, second] = managers(c);
@@ -192,7 +192,7 @@ fn a_cut_off_follower_disturbs_no_task() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_lost_and_regained_quorum_disturbs_no_task() {
     assert_undisturbed(Cluster::form(3, 2), |c| {
         for millis in [6_600, 7_200, 7_800, 20_000] {
@@ -203,7 +203,7 @@ fn a_lost_and_regained_quorum_disturbs_no_task() {
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn stopping_all_workers_daemons_disturbs_no_task() {
     assert_undisturbed(Cluster::form(3, 2), |c| {
         stop_workers(c, 30, |host| assert_eq!(host.stop(), Some(0)));
@@ -219,7 +219,7 @@ fn stopping_all_workers_daemons_disturbs_no_task() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn an_upgrade_through_mixed_builds_disturbs_no_task() {
     let c = Cluster::form_of_builds(&vec![earlier(); 5]);
     for (node, managers) in [("host5", "4"), ("host4", "3")] {

@@ -69,7 +69,7 @@ fn assert_no_request_fails(host: &Host) {
 }
 
 #[test]
-#[ignore = "takes 40 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn requests_avoid_stopped_processes_but_not_a_stopped_daemon() {
     let mut c = serving();
     let before = [1, 2].map(|host| c.pids(host));
@@ -96,7 +96,7 @@ fn requests_avoid_stopped_processes_but_not_a_stopped_daemon() {
 }
 
 #[test]
-#[ignore = "takes 30 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_only_replica_on_a_stalled_host_gets_a_spare() {
     let c = Cluster::form(1, 2);
     servers(&c, "web", 1, &words("-p 8080:80 --constraint node.role==worker"));
@@ -115,7 +115,7 @@ fn the_only_replica_on_a_stalled_host_gets_a_spare() {
 }
 
 #[test]
-#[ignore = "takes 90 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn requests_avoid_a_replica_that_is_down_while_no_manager_is_reachable() {
     let mut c = Cluster::form(1, 2);
     ok(&c.hosts[0], "network create -d overlay back");
@@ -171,7 +171,7 @@ fn requests_avoid_a_replica_that_is_down_while_no_manager_is_reachable() {
 }
 
 #[test]
-#[ignore = "takes 50 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn requests_avoid_the_task_of_a_dead_only_manager() {
     let mut c = serving();
     c.world.set_link(&c.hosts[0], false);
@@ -188,7 +188,7 @@ fn requests_avoid_the_task_of_a_dead_only_manager() {
 
 /// With the kernel's WireGuard, a restart does not touch the tunnel.
 #[test]
-#[ignore = "takes 20 s"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn encrypted_tasks_stay_connected_through_restarts_without_managers() {
     let mut c = Cluster::form(1, 2);
     ok(&c.hosts[0], "network create -d overlay -o encrypted sealed");

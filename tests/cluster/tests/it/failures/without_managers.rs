@@ -87,7 +87,7 @@ fn assert_kept(c: &mut Cluster) {
 }
 
 #[test]
-#[ignore = "takes half a minute"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_node_restarts_a_container_while_the_only_managers_disk_hangs() {
     let c = with_slow_disks(Cluster::form(1, 1));
     c.await_ready(2);
@@ -142,7 +142,7 @@ fn a_node_restarts_crashed_containers_by_their_policy() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_node_starts_a_successor_that_waits_for_its_restart_delay() {
     let mut c = Cluster::form(1, 1);
     let options =
@@ -172,7 +172,7 @@ fn a_node_starts_a_successor_that_waits_for_its_restart_delay() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_node_finishes_a_switch_despite_a_prune_and_the_loss_of_the_managers() {
     let mut c = Cluster::form(1, 1);
     // As a container's first process, `sleep` ignores this signal.
@@ -204,7 +204,7 @@ fn a_node_finishes_a_switch_despite_a_prune_and_the_loss_of_the_managers() {
 
 /// The remaining manager accepts the report of the crash, and commits it when the quorum returns.
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restarted_container_stops_before_its_successor_starts() {
     let mut c = Cluster::form(2, 0);
     servers(
@@ -227,7 +227,7 @@ fn a_restarted_container_stops_before_its_successor_starts() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn after_a_boot_only_stateless_replicas_start_unasked() {
     let mut c = Cluster::form(1, 1);
     sleeper(&c, "gone", "--restart-condition any");
@@ -273,7 +273,7 @@ fn after_a_boot_only_stateless_replicas_start_unasked() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_unhealthy_replica_restarts_and_resolves_again() {
     let mut c = Cluster::form(1, 1);
     ok(&c.hosts[0], "network create -d overlay back");
@@ -301,7 +301,7 @@ fn an_unhealthy_replica_restarts_and_resolves_again() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_replica_with_a_config_starts_after_a_boot() {
     let mut c = Cluster::form(1, 1);
     let file = c.hosts[0].dir().join("site");
@@ -318,7 +318,7 @@ fn a_replica_with_a_config_starts_after_a_boot() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn encrypted_networks_work_after_a_boot_without_managers() {
     let mut c = Cluster::form(1, 2);
     ok(&c.hosts[0], "network create -d overlay --opt encrypted back");
@@ -362,7 +362,7 @@ fn autolock_keeps_the_tunnels_key_off_a_managers_disk() {
 }
 
 #[test]
-#[ignore = "waits for several timeouts"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_manager_has_its_replicas_secrets_after_a_boot_without_a_quorum() {
     let mut c = Cluster::form(2, 0);
     deploy(&c);

@@ -35,7 +35,7 @@ fn assert_restores(manager: &Host, worker: &Host, arguments: &str) {
 }
 
 #[test]
-#[ignore = "needs an S3 server: tests/run long recovery"]
+#[ignore = "needs an S3 server"]
 fn a_restricted_worker_receives_only_its_approved_jobs() {
     let mut c = Cluster::form_prepared(1, 0, |host| {
         let path = format!("{}:{}", host.dir().display(), std::env::var("PATH").unwrap());
@@ -117,7 +117,7 @@ fn a_restricted_worker_receives_only_its_approved_jobs() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_keep_the_backups_of_a_restricted_worker() {
     if earlier_is_before_0_4() {
         // That release has no backups.

@@ -1,4 +1,4 @@
-//! The files in `deploy/monitoring` with a real Prometheus. `tests/run long monitoring` provides it.
+//! The files in `deploy/monitoring` with a real Prometheus. `tests/run full` provides it.
 
 use super::{CONFIG, deploy, fetch, poll, typed};
 use serde_json::Value;
@@ -100,7 +100,7 @@ fn dashboard_queries() -> Vec<String> {
 }
 
 #[test]
-#[ignore = "needs Prometheus: tests/run long monitoring"]
+#[ignore = "needs Prometheus"]
 fn prometheus_discovers_a_cluster_and_fills_the_dashboard() {
     let config = CONFIG.replace('}', r#", "metrics-container-labels": ["note"]}"#);
     let mut c = Cluster::form_with(2, 1, &config);

@@ -10,13 +10,13 @@ const IMAGE: &str = "shoal-test/databases";
 const VOLUMES: [&str; 2] = ["data", "logs"];
 
 #[test]
-#[ignore = "needs the databases' image: tests/run long points"]
+#[ignore = "needs the databases' image"]
 fn databases_recover_on_ext4() {
     recover_on("ext4");
 }
 
 #[test]
-#[ignore = "needs the databases' image and XFS: tests/run long points"]
+#[ignore = "needs the databases' image and XFS"]
 fn databases_recover_on_xfs() {
     recover_on("xfs");
 }
@@ -50,7 +50,7 @@ fn recover_on(file_system: &str) {
     allow_standby(&c);
     let check = format!("run --rm --network none -u postgres -v data-copy:/data -v logs-copy:/logs {IMAGE}");
     let mut previous = [0; 4];
-    for round in 1..=rounds(20) {
+    for round in 1..=rounds(2) {
         let committed = counts("exec db.1", "count");
         let (kind, frozen_ms) = match round % 2 {
             0 => ("standby", copy_standby(host, &c.hosts[1])),

@@ -51,7 +51,7 @@ fn await_recorded_locally(host: &Host, code: &str) {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/run long notifications"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn faults_are_sent_when_they_begin_and_end() {
     let (mut c, receiver) = cluster(1, 2);
     let (manager, service) = (&c.hosts[0], format!("{SERVICE} --constraint node.role==manager"));
@@ -82,7 +82,7 @@ fn faults_are_sent_when_they_begin_and_end() {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/run long notifications"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn losing_the_leader_or_the_quorum_loses_no_message() {
     let (mut c, receiver) = cluster(3, 0);
     let leader = eventually("a leader", LIMIT, || c.leader(0));
@@ -119,7 +119,7 @@ fn losing_the_leader_or_the_quorum_loses_no_message() {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/run long notifications"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_hundred_services_that_fail_together_send_one_message() {
     let (c, receiver) = cluster(1, 0);
     let host = &c.hosts[0];
@@ -145,7 +145,7 @@ fn a_hundred_services_that_fail_together_send_one_message() {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/run long notifications"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_only_manager_reports_its_own_full_disk() {
     let mut world = shoal_tests_harness::World::new();
     let mut host = world.host();
@@ -162,7 +162,7 @@ fn the_only_manager_reports_its_own_full_disk() {
 }
 
 #[test]
-#[ignore = "takes minutes: tests/run long notifications"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_worker_lists_oom_kills_rollbacks_and_a_lost_quorum() {
     let mut c = Cluster::form(1, 1);
     let worker = &c.hosts[1];
@@ -184,7 +184,7 @@ fn a_worker_lists_oom_kills_rollbacks_and_a_lost_quorum() {
 }
 
 #[test]
-#[ignore = "needs a registry: tests/run long notifications"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_https_webhook_needs_a_trusted_certificate() {
     let mut world = shoal_tests_harness::World::new();
     let mut host = world.host();

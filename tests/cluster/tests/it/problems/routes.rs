@@ -100,7 +100,7 @@ fn a_failing_route_is_listed_and_a_stopped_one_is_not() {
 }
 
 #[test]
-#[ignore = "needs the previous release: tests/run long builds"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_list_a_failing_route() {
     let mut c = Cluster::form(1, 2);
     c.hosts[2].stop();

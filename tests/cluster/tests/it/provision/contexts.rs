@@ -157,7 +157,7 @@ fn a_command_logs_in_once_and_reports_a_cut() {
 }
 
 #[test]
-#[ignore = "needs an earlier build: tests/run long builds"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_reuse_the_logins_to_an_earlier_daemon() {
     let servers = &Servers::new(1);
     let earlier = crate::mixed_builds::earlier().unwrap();

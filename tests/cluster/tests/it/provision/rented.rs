@@ -278,7 +278,7 @@ fn a_later_firewall_and_another_login_are_taken_over() {
 }
 
 #[test]
-#[ignore = "takes minutes; tests/run promises"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn managers_behind_nat_regain_their_quorum_at_new_addresses() {
     let servers = rent(Provider::Google, 3);
     separate(&servers);

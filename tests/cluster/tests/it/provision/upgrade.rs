@@ -55,7 +55,7 @@ fn a_broken_package_stops_at_one_manager_and_a_good_one_repairs_it() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_go_back_until_a_newer_feature_is_used() {
     // 0.4.0 needs an MTU of 1500.
     let servers = Servers::at(Provider::Lan, 2);

@@ -1,4 +1,4 @@
-//! The discovery socket, and Traefik as its client: `tests/run long traefik`.
+//! The discovery socket, and Traefik as its client: `tests/run full traefik`.
 
 use super::SOON;
 use crate::across_nodes::words;
@@ -32,7 +32,7 @@ fn the_discovery_socket_reads_the_cluster_on_a_worker() {
 }
 
 #[test]
-#[ignore = "needs Traefik: tests/run long traefik"]
+#[ignore = "needs Traefik"]
 fn traefik_routes_through_the_discovery_socket() {
     let traefik = std::env::var("SHOAL_TEST_TRAEFIK").expect("SHOAL_TEST_TRAEFIK names the program");
     let mut c = Cluster::form(1, 1);

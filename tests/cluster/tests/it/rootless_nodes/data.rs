@@ -85,7 +85,7 @@ fn images_keep_their_deletions_and_owners() {
 }
 
 #[test]
-#[ignore = "waits for the loss of a node"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_rootless_standby_keeps_its_point_when_a_round_has_a_foreign_id() {
     let mut c = mixed(2);
     let options =
@@ -111,7 +111,7 @@ fn a_rootless_standby_keeps_its_point_when_a_round_has_a_foreign_id() {
 }
 
 #[test]
-#[ignore = "runs restic many times"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_keeps_the_owners_or_changes_nothing() {
     let c = mixed(1);
     let (root, rootless) = (&c.hosts[0], &c.hosts[1]);

@@ -111,7 +111,7 @@ fn a_leader_is_elected_on_slow_disks() {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier build"]
+#[ignore = "needs the previous release"]
 fn mixed_builds_elect_a_leader_on_slow_disks() {
     let mut c = with_slow_disks(Cluster::form_of_builds(&[
         crate::mixed_builds::earlier(),

@@ -1,4 +1,4 @@
-//! The oldest and the newest clients that packages offer. `tests/run long clients` fetches them: `SHOAL_TEST_CLIENTS` has a folder for
+//! The oldest and the newest clients that packages offer. `tests/run full` fetches them: `SHOAL_TEST_CLIENTS` has a folder for
 //! each set, with the programs `docker`, `docker-buildx` and `docker-compose`.
 
 use super::Client;
@@ -25,7 +25,7 @@ fn client<'a>(engine: &'a Engine, set: &str, files: &[(&str, &str)]) -> Client<'
 }
 
 #[test]
-#[ignore = "needs clients and base images from packages: tests/run long clients"]
+#[ignore = "needs clients and base images from packages"]
 fn old_and_new_clients_build_the_four_services() {
     let engine = Engine::ours();
     for set in ["oldest", "newest"] {
@@ -44,7 +44,7 @@ fn old_and_new_clients_build_the_four_services() {
 }
 
 #[test]
-#[ignore = "needs clients from packages: tests/run long clients"]
+#[ignore = "needs clients from packages"]
 fn old_and_new_clients_get_their_outputs() {
     let engine = Engine::start();
     let files = [
@@ -81,7 +81,7 @@ fn old_and_new_clients_get_their_outputs() {
 }
 
 #[test]
-#[ignore = "needs clients from packages: tests/run long clients"]
+#[ignore = "needs clients from packages"]
 fn the_newest_clients_get_remote_contexts_and_refused_policies() {
     let engine = Engine::ours();
     let files = [

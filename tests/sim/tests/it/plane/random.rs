@@ -367,7 +367,7 @@ fn whatever_happens_the_cluster_comes_to_what_is_wanted() {
 
 /// In seed 52, a replica restarts with a volume that neither spec of its service has.
 #[test]
-#[ignore = "takes a minute: tests/run promises"]
+#[ignore = "takes a minute"]
 fn long_random_runs_converge() {
     for seed in 50..56 {
         println!("seed {seed}");

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_rename_back_keeps_a_label_that_was_added_meanwhile() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -28,7 +28,7 @@ fn a_rename_back_keeps_a_label_that_was_added_meanwhile() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_restore_after_a_rename_back_takes_the_newest_snapshot() {
     let c = Cluster::form_with_tool(1, 0, Tool::Restic);
     let host = &c.hosts[0];
@@ -64,7 +64,7 @@ fn a_restore_after_a_rename_back_takes_the_newest_snapshot() {
 }
 
 #[test]
-#[ignore = "slow: tests/run long data"]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_second_replica_or_a_double_rename_needs_confirmation() {
     let c = Cluster::form(1, 0);
     let host = &c.hosts[0];

@@ -205,7 +205,7 @@ fn no_fault_breaks_a_safety_rule() {
 }
 
 #[test]
-#[ignore = "searches many seeds: tests/run long failover-sim"]
+#[ignore = "searches many seeds"]
 fn each_broken_rule_is_noticed() {
     for (flaw, violation) in [
         (Flaw::LeaseNeverEnds, model::TWO_WRITERS),

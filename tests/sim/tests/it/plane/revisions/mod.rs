@@ -435,7 +435,7 @@ fn a_sequence_ends_with_one_whole_revision_serving() {
 }
 
 #[test]
-#[ignore = "runs seeds until one shows each bug: tests/run long revisions"]
+#[ignore = "runs seeds until one shows each bug"]
 fn planted_bugs_are_noticed() {
     for bug in [Bug::ForgetsTasks, Bug::LosesCheckpoint] {
         let noticed =

@@ -1,7 +1,8 @@
-"""Prints the last lines of a failed run.
+"""Prints the last lines of a run.
 
-failures.py tests REPORT    a line for each failed test in nextest's JUnit report
-failures.py leaks LOGS      a line for each test that left something of LOGS/leftovers
+report.py tests REPORT    a line for each failed test in nextest's JUnit report
+report.py leaks LOGS      a line for each test that left something of LOGS/leftovers
+report.py slowest LOGS    the five slowest of the tests in LOGS and the steps on standard input (NAME SECONDS)
 """
 
 import re
@@ -74,11 +75,25 @@ def describe_leaks(leftovers: list[str], tests: list[Test]) -> Iterator[str]:
         yield f"LEAKED {', '.join(found[:3])}{more}: from {owner}"
 
 
+def describe_slowest(steps: dict[str, float], reports: dict[str, list[Test]]) -> Iterator[str]:
+    """A step that has a report is represented by its tests."""
+    times = [(seconds, f"step {name}") for name, seconds in steps.items() if name not in reports]
+    times += [(test.end - test.start, test.name) for tests in reports.values() for test in tests]
+    for seconds, name in sorted(times, reverse=True)[:5]:
+        yield "{:4}:{:02}  {}".format(*divmod(round(seconds), 60), name)
+
+
+def read_reports(logs: Path) -> dict[str, list[Test]]:
+    return {report.stem: list(read_report(report)) for report in logs.glob("*.xml")}
+
+
 def main(command: str, path: Path) -> None:
     if command == "tests":
         lines = describe_failures(list(read_report(path)))
+    elif command == "slowest":
+        lines = describe_slowest({name: float(seconds) for name, seconds in map(str.split, sys.stdin)}, read_reports(path))
     else:
-        tests = [test for report in path.glob("*.xml") for test in read_report(report)]
+        tests = [test for report in read_reports(path).values() for test in report]
         lines = describe_leaks((path / "leftovers").read_text(errors="replace").splitlines(), tests)
     for line in lines:
         print(line)
