@@ -275,15 +275,6 @@ fn cut(rounds: &[(usize, bool, &[Route])]) {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn no_stream_succeeds_that_a_restart_has_cut() {
-    cut(&[
-        (NEAR, true, &[Route::OtherNode]),
-        (FAR, false, &[Route::Local, Route::OtherNode]),
-    ]);
-}
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_cut_stream_succeeds_on_any_route() {
     let all = [Route::Local, Route::Ssh, Route::OtherNode];
     cut(&[

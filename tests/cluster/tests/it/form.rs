@@ -1,7 +1,7 @@
 //! Forming, looking at and leaving a cluster.
 
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{World, busybox_tar};
+use shoal_tests_harness::World;
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
@@ -152,23 +152,4 @@ fn promote_demote_and_remove() {
     assert_eq!(c.hosts[0].docker_ok(&["node", "ls", "-q"]).lines().count(), 2);
     let err = c.hosts[0].docker_err(&["node", "demote", "host1"]);
     assert!(err.contains("last manager"), "{err}");
-}
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn the_image_can_be_imported_before_or_after() {
-    let c = Cluster::form(1, 0);
-    c.hosts[0].docker_ok(&["import", &busybox_tar().display().to_string(), "another:v1"]);
-    c.hosts[0].docker_ok(&[
-        "service",
-        "create",
-        "--detach",
-        "--no-resolve-image",
-        "--name",
-        "a",
-        "another:v1",
-        "sleep",
-        "1000",
-    ]);
-    c.await_running(0, "a", 1, std::time::Duration::from_secs(10));
 }

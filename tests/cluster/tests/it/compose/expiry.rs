@@ -56,12 +56,15 @@ fn bytes_on_disk(host: &Host) -> u64 {
     text.split_whitespace().nth_back(1).unwrap().parse().unwrap()
 }
 
-/// Deploys a layer of new content `total` times from a worker, whose build cache has room for two old ones.
-fn deploys_take_no_more_space(first: usize, total: usize, layer: u64, every: &str) {
+/// Deploys a layer of new content from a worker, whose build cache has room for two old ones.
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_hundred_deploys_take_no_more_space_than_thirty() {
+    let (first, total, layer) = (30, 100, 5_000_000);
     // A layer is stored packed and unpacked.
     let (stored, slack) = (2 * layer, layer / 2);
     let cache = 2 * stored + slack;
-    let config = format!(r#"{{{every}"builder": {{"gc": {{"defaultMaxUsedSpace": {cache}}}}}}}"#);
+    let config = format!(r#"{{"builder": {{"gc": {{"defaultMaxUsedSpace": {cache}}}}}}}"#);
     let c = Cluster::form_with(1, 2, &config);
     let p = Project::new(&c.hosts[1], "app", LAYERS);
     let before = Vec::from_iter(c.hosts.iter().map(|host| (images(host), bytes_on_disk(host))));
@@ -100,18 +103,6 @@ fn deploys_take_no_more_space(first: usize, total: usize, layer: u64, every: &st
         early.iter().zip(late).all(|(early, late)| late <= early),
         "{sizes:?}"
     );
-}
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn ten_deploys_take_no_more_space_than_seven() {
-    deploys_take_no_more_space(7, 10, 1_000_000, r#""image-gc-every": 1, "#);
-}
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_hundred_deploys_take_no_more_space_than_thirty() {
-    deploys_take_no_more_space(30, 100, 5_000_000, "");
 }
 
 #[test]

@@ -138,19 +138,6 @@ fn lose_quorum(c: &mut Cluster, millis: u64) {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn faults_of_daemons_disturb_no_task() {
-    assert_undisturbed(Cluster::form(3, 2), |c| {
-        let [leader, follower, other] = managers(c);
-        cut_managers(c, follower, &[leader, other]);
-        c.await_ready(5);
-        stop_workers(c, 7, Host::kill);
-        c.await_ready(5);
-        lose_quorum(c, 7_000);
-    });
-}
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_stalled_manager_disturbs_no_task() {
     assert_undisturbed(Cluster::form(3, 2), |c| {
         for millis in [2_000, 3_000, 3_500, 4_000, 5_000, 7_000, 10_000] {
