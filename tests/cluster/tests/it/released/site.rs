@@ -189,7 +189,9 @@ fn continue_backups(sample: &Sample, host: &Host) {
         let listed = host.api("GET", &format!("/shoal/backups/snapshots?name={source}"), None);
         let all: Vec<SnapshotSummary> = serde_json::from_value(listed.json()).expect(source);
         let kept = all.iter().filter(|snapshot| old.contains(&snapshot.id)).count();
-        assert_eq!((kept, all.len()), (2, 3), "{all:?}");
+        // After the updates above, a backup of data may save the cluster's state before the run does.
+        let expected = if source == "cluster" { 3..=4 } else { 3..=3 };
+        assert!(kept == 2 && expected.contains(&all.len()), "{all:?}");
     }
 }
 
