@@ -12,7 +12,7 @@ script_more-seeds() {
 
 # Mixes this build with 0.3.0, which lacks features that the cluster must then refuse.
 script_older-builds() {
-  previous_release=35de54590e9b7c3a07ea26942cc5b69c06c39249 SHOAL_EARLIER=''
+  export previous_release=35de54590e9b7c3a07ea26942cc5b69c06c39249 SHOAL_EARLIER=''
   use_previous_release
   cargo_test tests/cluster --ignored mixed_builds
 }
