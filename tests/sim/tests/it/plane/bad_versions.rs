@@ -6,7 +6,7 @@ use super::random::asked;
 use super::repeated_updates::working;
 use super::{unreliable, watch};
 use shoal_raft_objects::ConditionKind::DiskFull;
-use shoal_raft_objects::image_of;
+use shoal_raft_objects::{TaskState, Write, image_of};
 use shoal_tests_sim::plane::story::command;
 use shoal_tests_sim::plane::world::World;
 
@@ -264,6 +264,34 @@ fn a_replica_that_is_lost_beside_its_unproven_successor_returns_with_its_version
         play(&mut world, "run 60s");
         assert_eq!(working(&world), 1, "{successor}");
     }
+}
+
+#[test]
+fn a_replica_that_fails_together_with_its_successor_returns_with_its_version() {
+    let mut world = deploy(World::new(1, 3), "replicas=2 order=start-first deadline=9s");
+    play(&mut world, "update web image=unhealthy; run 40s");
+    assert!(message(&world).starts_with("update paused"));
+    let second_replica = |world: &World| -> Vec<_> {
+        let tasks = world.state.tasks().iter();
+        let started = tasks.filter(|task| task.slot == 2 && task.desired == TaskState::Running);
+        started.cloned().collect()
+    };
+    let node = second_replica(&world)[0].node_id.clone();
+    play(&mut world, &format!("drain {node}"));
+    let mut moments = (0..1000).map(|_| {
+        play(&mut world, "run 1ms");
+        second_replica(&world)
+    });
+    let pair = moments.find(|tasks| tasks.len() == 2).unwrap();
+    // One write, so that the leader sees both failures in the same step.
+    let failures = pair.iter().map(|task| {
+        let (task, mut status) = (task.id.clone(), task.status.clone());
+        status.state = TaskState::Failed;
+        Write::Status { task, status }
+    });
+    world.must(failures.collect());
+    play(&mut world, "run 60s");
+    assert_eq!(working(&world), 2);
 }
 
 #[test]

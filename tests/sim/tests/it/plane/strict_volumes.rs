@@ -215,18 +215,20 @@ fn a_rollback_waits_for_the_volumes_new_writer() {
 }
 
 #[test]
-fn a_rollback_regains_a_volume_that_no_other_has_taken() {
+fn a_stopped_replica_regains_a_volume_that_no_other_has_taken() {
     for mut world in with_and_without_records(1) {
         play(
             &mut world,
             &[
                 &format!("create a {STRICT}"),
+                STOP_SERVING,
                 "update a cpus=999",
                 "update a volume=other",
-                "rollback a",
+                "update a volume=data",
                 &format!("create b {STRICT}"),
             ],
         );
+        expect(&mut world, "a", 0, "");
         expect(&mut world, "b", 0, "service a writes to volume data");
     }
 }
