@@ -8,6 +8,7 @@ use shoal_api_types::labels::{EXPOSE, has_http_routes};
 use shoal_api_types::swarm::{ServiceSpec, UpdateConfig};
 use shoal_node_core_cluster::data::groups::network_owner;
 use shoal_node_core_cluster::{defaults, may_overlap};
+use shoal_node_core_host::task::traefik;
 use shoal_node_core_host::task::unpublished_ports::IF_SERVER;
 
 const START_FIRST: &str = "start-first";
@@ -16,7 +17,8 @@ pub(crate) fn starts_first(config: &Option<UpdateConfig>) -> bool {
     config.as_ref().is_some_and(|it| it.order == START_FIRST)
 }
 
-/// A deployed service keeps its order, unless two of its tasks could now disturb each other.
+/// A deployed service keeps its order, unless two of its tasks could now disturb each other, or it is behind Traefik, where a
+/// stop costs a whole polling period.
 pub(crate) fn apply(stack: &Stack, service: &Service, old: Option<&ServiceSpec>, spec: &mut ServiceSpec) {
     if stack.target.lacks_records {
         return;
@@ -29,7 +31,7 @@ pub(crate) fn apply(stack: &Stack, service: &Service, old: Option<&ServiceSpec>,
         config.get_or_insert(one_at_a_time).order = START_FIRST.into();
     };
     let gains = match old {
-        Some(old) => starts_first(&old.update_config),
+        Some(old) => starts_first(&old.update_config) || is_behind_traefik(spec),
         None => is_public(spec) || may_be_backend(stack, spec),
     };
     if !service.has_update_order && gains && can_overlap(stack, spec) {
@@ -60,7 +62,15 @@ pub(crate) fn note(stack: &Stack, service: &Service, spec: &ServiceSpec) -> Opti
 }
 
 fn is_public(spec: &ServiceSpec) -> bool {
-    has_http_routes(&spec.labels) || spec.endpoint_spec.iter().any(|it| !it.ports.is_empty())
+    has_http_routes(&spec.labels)
+        || spec.endpoint_spec.iter().any(|it| !it.ports.is_empty())
+        || is_behind_traefik(spec)
+}
+
+/// Its Swarm provider reads the service's labels, and its Docker provider the container's.
+fn is_behind_traefik(spec: &ServiceSpec) -> bool {
+    let mut containers = spec.task_template.container_spec.iter();
+    traefik::has_route(&spec.labels) || containers.any(|container| traefik::has_route(&container.labels))
 }
 
 fn may_be_backend(stack: &Stack, spec: &ServiceSpec) -> bool {

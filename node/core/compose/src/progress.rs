@@ -10,7 +10,7 @@ use shoal_api_types::swarm::{
 };
 use shoal_node_core_cluster::status::text::{self, Cause};
 use shoal_node_core_cluster::status::{Progress, Replica, has_attempt_limit, is_blocked};
-use shoal_node_core_host::task::{http_probe, shared_network, start};
+use shoal_node_core_host::task::{http_probe, shared_network, start, traefik};
 use shoal_node_core_schedule::cron;
 use shoal_node_core_schedule::depends::{self, Condition};
 use shoal_raft_objects::{self as stored, NodeId, TaskId, TaskState};
@@ -91,6 +91,7 @@ pub struct Watched {
     failing_since: Option<Duration>,
     idle_since: Option<Duration>,
     waiting_since: Option<Duration>,
+    settled_since: Option<Duration>,
     is_stalled: bool,
 }
 
@@ -156,6 +157,7 @@ impl Watched {
             failing_since: None,
             idle_since: None,
             waiting_since: None,
+            settled_since: None,
             is_stalled: false,
         }
     }
@@ -268,6 +270,11 @@ impl Watched {
         self.note_failures(service, &replicas);
         let crashes = self.count_crashes(&replicas, excuse);
         let stable = self.is_stable(service, &replicas, seen);
+        let settled_for = lasted(&mut self.settled_since, is_done && stable, seen.elapsed);
+        let awaits_traefik = self.written
+            && rollout.running > 0
+            && traefik::polls(&service.spec.labels)
+            && settled_for < traefik::REFRESH_TIME;
         let starting = || replicas.starting.iter();
         let unreachable = starting().find(|replica| replica.code == ReplicaCode::PortUnreachable);
         let overdue = self
@@ -303,6 +310,10 @@ impl Watched {
         let is_earlier = known.any(|(id, why)| why.is_none() && last_end.is_some_and(|task| task.id == *id));
         match (unplaced, last_end.map(|task| why_ended(task))) {
             (_, Some(why)) if rollout.failed > 0 && !updating => (State::Failed, format!("failed: {why}")),
+            _ if is_done && stable && awaits_traefik => (
+                State::Starting,
+                format!("{count}, waiting for Traefik's next poll"),
+            ),
             _ if is_done && stable => (State::Ready, count),
             _ if is_done || (updating && done >= wanted) => (State::Starting, format!("{count}, monitoring")),
             _ if !updating && overdue.is_some() => (State::Failed, overdue.unwrap_or_default()),

@@ -1,5 +1,5 @@
 //! Before a task is stopped, it leaves every node's tables, and every node has said so. The ingress proxies also finish
-//! their requests to it, but only briefly if the service is down meanwhile.
+//! their requests to it, but only briefly if the service is down meanwhile. Traefik gets the time to notice.
 
 use crate::draft::Draft;
 use crate::http;
@@ -7,6 +7,7 @@ use crate::memory::Memory;
 use crate::step::earliest;
 use crate::task::{is_desired, is_over};
 use crate::volumes::may_have_data;
+use shoal_node_core_host::task::traefik;
 use shoal_raft_objects::{StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +52,12 @@ fn is_served(state: &State, task: &Task) -> bool {
     })
 }
 
+/// Traefik lists the tasks that run and are desired to, so it drops this one at its next poll.
+fn is_known_to_traefik(state: &State, task: &Task) -> bool {
+    let service = state.service(&task.service_id);
+    task.status.state == TaskState::Running && service.is_some_and(|it| traefik::polls(&it.spec.labels))
+}
+
 /// Lets tasks be stopped whose end every node has acknowledged. Answers when the next waits in vain.
 pub(crate) fn drain(draft: &mut Draft<'_>, memory: &Memory) -> Option<Time> {
     let acknowledged = memory.acknowledgements.lowest().unwrap_or(u64::MAX);
@@ -65,8 +72,13 @@ pub(crate) fn drain(draft: &mut Draft<'_>, memory: &Memory) -> Option<Time> {
         }
         // As `leaves_gap`, with one search for all tasks of a service.
         let served = served.entry(task.service_id.clone());
-        let is_urgent =
-            may_have_successor(&task) && !*served.or_insert_with(|| is_served(draft.state(), &task));
+        let has_substitute = *served.or_insert_with(|| is_served(draft.state(), &task));
+        let is_urgent = may_have_successor(&task) && !has_substitute;
+        let forgotten_at = task.meta.changed.after(traefik::REFRESH_TIME);
+        if has_substitute && draft.now < forgotten_at && is_known_to_traefik(draft.state(), &task) {
+            wake_at = earliest(wake_at, Some(forgotten_at));
+            continue;
+        }
         let until = task.meta.changed.after(match is_urgent {
             true => patience(&task).min(URGENT_PATIENCE),
             false => patience(&task),
@@ -205,6 +217,50 @@ mod tests {
             assert!(matches!(state.apply(3, &proposal), Outcome::Applied(_)));
             let is_released = |seconds: u32| after(&state, &memory, seconds * SECOND).is_some();
             assert!(!is_released(seconds - 1) && is_released(seconds), "{reason:?}");
+        }
+    }
+
+    #[test]
+    fn a_task_behind_traefik_outlasts_its_next_poll_if_another_serves() {
+        for (enable, is_served, is_kept) in [
+            ("true", true, true),
+            ("true", false, false),
+            ("false", true, false),
+        ] {
+            let (mut state, mut memory) = world(Some(Duration::ZERO));
+            let mut service = shoal_raft_objects::Service {
+                id: "web".into(),
+                ..Default::default()
+            };
+            service.spec.name = "web".into();
+            service.spec.labels.insert("traefik.enable".into(), enable.into());
+            let task = |id: &str, desired| Task {
+                id: id.into(),
+                service_id: "web".into(),
+                desired,
+                ..Task::clone(state.task(&"t".into()).unwrap())
+            };
+            let mut writes = vec![
+                Write::Create(service.into()),
+                Write::Create(task("old", TaskState::Shutdown).into()),
+            ];
+            writes.extend(is_served.then(|| Write::Create(task("new", TaskState::Running).into())));
+            let proposal = Proposal {
+                writes,
+                ..Default::default()
+            };
+            assert!(matches!(state.apply(3, &proposal), Outcome::Applied(_)));
+            memory.draining.insert("old".into());
+            let is_released = |seconds: u32| {
+                let mut draft = Draft::new(&state, Time::default().after(seconds * SECOND));
+                drain(&mut draft, &memory);
+                draft.state().task(&"old".into()).unwrap().drained
+            };
+            assert_eq!(
+                (is_released(19), is_released(20)),
+                (!is_kept, true),
+                "{enable} {is_served}"
+            );
         }
     }
 

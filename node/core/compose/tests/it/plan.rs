@@ -403,3 +403,33 @@ fn a_port_of_the_https_ingress_is_refused_before_any_write() {
         "published: 443, target: 443, protocol: udp"
     ));
 }
+
+#[test]
+fn a_service_behind_traefik_starts_first_from_its_next_deploy() {
+    let mut deployed = cluster();
+    deploy(&mut deployed, "a: {image: i}", 1);
+    for (keys, expected) in [
+        ("deploy: {labels: {traefik.enable: 'true'}}", true),
+        ("labels: {traefik.enable: 'true'}", true),
+        ("labels: {traefik.enable: 'false'}", false),
+        (
+            "labels: {traefik.enable: 'true'}, deploy: {update_config: {order: stop-first}}",
+            false,
+        ),
+        (
+            "labels: {traefik.enable: 'true'}, volumes: [{type: volume, source: v, target: /v}]",
+            false,
+        ),
+    ] {
+        let stack = stack(&format!("a: {{image: i, {keys}}}"));
+        for cluster in [&cluster(), &deployed] {
+            let steps = shoal_node_core_compose::plan(&stack, cluster, &[], false).steps;
+            let config = steps[0].spec.update_config.as_ref();
+            assert_eq!(
+                config.is_some_and(|it| it.order == "start-first"),
+                expected,
+                "{keys}"
+            );
+        }
+    }
+}

@@ -48,6 +48,17 @@ fn a_task_must_outlive_the_monitor_time() {
 }
 
 #[test]
+fn a_service_behind_traefik_is_ready_after_its_next_poll() {
+    let label = |pair| format!("deploy: {{labels: {{{pair}}}}}");
+    for keys in ["traefik.enable: 'true'", "traefik.http.routers.a.rule: r"].map(label) {
+        assert_eq!(after(&keys, "", &["running"; 25]), State::Starting);
+        assert_eq!(after(&keys, "", &["running"; 26]), State::Ready);
+    }
+    let disabled = label("traefik.enable: 'false', traefik.http.routers.a.rule: r");
+    assert_eq!(after(&disabled, "", &["running"; 6]), State::Ready);
+}
+
+#[test]
 fn running_tasks_do_not_hide_a_failed_update() {
     assert_eq!(after("", "rollback_completed", &["running"; 6]), State::Failed);
     assert_eq!(after("", "paused", &["running"; 6]), State::Failed);

@@ -16,6 +16,7 @@ pub mod shared_network;
 pub mod start;
 pub mod storage_error;
 mod template;
+pub mod traefik;
 pub mod unpublished_ports;
 pub mod volumes;
 

@@ -92,7 +92,7 @@ pub fn inherited(old: &Task, new: &Task) -> Vec<u16> {
         return Vec::new();
     }
     let mut ports = old.status.served_ports.clone().unwrap_or_default();
-    if !exposed(new).is_empty() {
+    if !exposed(new).is_empty() || super::traefik::polls(&new.service.labels) {
         return ports;
     }
     let mut withdrawn = exposed(old);

@@ -2,9 +2,12 @@
 
 use super::SOON;
 use crate::across_nodes::words;
+use crate::compose::{DEPLOY, Project};
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, eventually, request, run};
+use shoal_tests_harness::{Host, eventually, request, run, run_ok};
+use std::fs;
 use std::path::PathBuf;
+use std::time::Duration;
 
 fn socket(host: &Host) -> PathBuf {
     host.dir().join("discovery/docker.sock")
@@ -87,4 +90,74 @@ fn await_route(host: &Host, name: &str) {
         let page = run(host.command("curl").args(words(&line))).stdout;
         (page.trim_ascii() == name.as_bytes()).then_some(())
     });
+}
+
+/// The image `traefik:v3`. The program is too large to copy into it quickly, and must not contact its makers or Let's Encrypt.
+const PROXY_IMAGE: &str = r#"FROM shoaltest
+ENTRYPOINT ["/run/shoal-discovery/traefik", "--global.checkNewVersion=false", "--certificatesresolvers.letsencrypt.acme.caserver=https://127.0.0.1:1/"]
+STOPSIGNAL SIGKILL
+"#;
+
+/// The server needs a while before it listens.
+const SHOP_IMAGE: &str = r#"FROM shoaltest
+ENV VERSION=one
+CMD ["sh", "-c", "echo $VERSION > /www/index.html; sleep 2; exec httpd -f -p 8080 -h /www"]
+STOPSIGNAL SIGKILL
+"#;
+
+#[test]
+#[ignore = "needs Traefik"]
+fn a_deploy_behind_the_manuals_traefik_fails_no_request() {
+    let traefik = std::env::var("SHOAL_TEST_TRAEFIK").expect("SHOAL_TEST_TRAEFIK names the program");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/traefik.md");
+    let page = fs::read_to_string(page).unwrap();
+    let files = page.split("```yaml\n").skip(1);
+    let files: Vec<_> = files.filter_map(|rest| rest.split("```").next()).collect();
+    let commands = page.lines().filter_map(|line| line.strip_prefix("    shoal "));
+
+    let mut c = Cluster::form(1, 1);
+    restart(&mut c.hosts[0]);
+    c.await_ready(2);
+    let host = &c.hosts[0];
+    // The hosts of a test share /run, so the socket's directory on the node is the one difference from the page.
+    let directory = host.dir().join("discovery");
+    fs::copy(traefik, directory.join("traefik")).unwrap();
+    let mount = format!("- {}:", directory.display());
+    let proxy = Project::new(host, "proxy", "");
+    let file = files[0].replace("- /run/shoal-discovery:", &mount);
+    fs::write(proxy.dir.join("proxy.yaml"), file).unwrap();
+    fs::write(proxy.dir.join("Dockerfile"), PROXY_IMAGE).unwrap();
+    for line in ["build -t traefik:v3 ."].into_iter().chain(commands) {
+        run_ok(&mut proxy.inside(host.shoal_command(&[]), line));
+    }
+
+    let visit = || {
+        let resolve = format!("shop.example.com:443:{}", host.address);
+        let line = format!("-ksSf -m5 --noproxy * --resolve {resolve} https://shop.example.com/");
+        let output = run(host.command("curl").args(words(&line)));
+        let text = [output.stdout, output.stderr].concat();
+        String::from_utf8_lossy(&text).trim().to_owned()
+    };
+    let shop = Project::new(host, "shop", files[1]);
+    fs::write(shop.dir.join("Dockerfile"), SHOP_IMAGE).unwrap();
+    shop.expect(DEPLOY, 0, &[]);
+    let first = visit();
+    eventually("Traefik serves the shop", SOON, || {
+        (visit() == "one").then_some(())
+    });
+
+    shop.edit("Dockerfile", "=one", "=two");
+    let mut pages = std::thread::scope(|scope| {
+        let (deploy, mut pages) = (scope.spawn(|| shop.expect(DEPLOY, 0, &[])), Vec::new());
+        while !deploy.is_finished() {
+            pages.push(visit());
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        deploy.join().unwrap();
+        pages
+    });
+    pages.retain(|page| page != "one" && page != "two");
+    assert_eq!(pages, [""; 0], "requests failed during the deploy");
+    assert_eq!([(); 6].map(|()| visit()), ["two"; 6]);
+    assert_eq!(first, "one", "the first deploy ended before Traefik served it");
 }
