@@ -30,3 +30,6 @@ pub use packages::pb as definition;
 
 /// A whole message, in both directions.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// Shoal's own option of the frontend: a deploy builds the image for this service, so it expires with the stack's revisions.
+pub const SERVICE_OPTION: &str = "shoal.service";

@@ -36,7 +36,7 @@ const NOISY: &str = "the response is not HTTP; the login must print nothing in a
 const UNSTABLE: &str = "the link broke again within seconds: check the network and the host";
 
 /// Links have their own thread, because one thread of a command may block while another sends requests.
-pub(crate) fn runtime() -> io::Result<&'static Runtime> {
+fn runtime() -> io::Result<&'static Runtime> {
     static RUNTIME: LazyLock<io::Result<Runtime>> =
         LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build());
     RUNTIME.as_ref().map_err(io::Error::other)
@@ -116,10 +116,6 @@ impl Link {
             });
         }
         Ok(response)
-    }
-
-    pub async fn is_multiplexed(&self) -> bool {
-        matches!(self.state.lock().await.mode, Mode::Multiplexed(_))
     }
 
     /// A bare stream. None unless an earlier request has found that the daemon multiplexes.

@@ -104,13 +104,6 @@ impl Client {
         loss.take().then(|| loss.to_string())
     }
 
-    pub(crate) async fn is_multiplexed(&self) -> bool {
-        match &self.link {
-            Some(link) => link.is_multiplexed().await,
-            None => false,
-        }
-    }
-
     /// The same with a TLS configuration that is not read from files.
     pub(crate) fn with_tls(self, config: rustls::ClientConfig) -> Client {
         let connector = self.connector.with_tls(config);

@@ -1,6 +1,5 @@
-//! A child program that survives Ctrl-C, and a pipe for child programs.
+//! A child program that survives Ctrl-C.
 
-pub use super::pipe::Listener;
 use std::io;
 use std::path::Path;
 use std::process::Stdio;
@@ -14,9 +13,4 @@ pub fn spawn(program: &Path, args: &[String]) -> io::Result<(Child, Guard)> {
     command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped());
     super::process::own_process_group(&mut command);
     Ok((Command::from(command).kill_on_drop(true).spawn()?, Guard))
-}
-
-pub fn listen(name: &str) -> io::Result<(Listener, String)> {
-    let path = format!("//./pipe/{name}");
-    Ok((Listener::bind(&path)?, format!("npipe://{path}")))
 }

@@ -6,6 +6,7 @@ use shoal_api_client::Body;
 use shoal_api_types::backup::KEPT_DIRECTORY;
 use shoal_cli_platform::path::with_slashes;
 use shoal_node_core_build::Patterns;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -16,6 +17,9 @@ use tokio::io::AsyncReadExt;
 const TEXT_BYTES_MAX: u64 = 4 << 20;
 /// The Dockerfile's name in the archive. It may lie outside the folder or be ignored, so it always travels as a copy.
 const COPY: &str = ".shoal.Dockerfile";
+
+/// The canonical paths of files that are never sent, whatever `.dockerignore` says.
+pub type Withheld = Arc<BTreeSet<PathBuf>>;
 
 pub enum Context {
     /// The daemon fetches it.
@@ -33,6 +37,7 @@ pub struct Folder {
     pub ignored: Patterns,
     /// The Dockerfile's own `.dockerignore`, if that says what is ignored.
     pub own_list: Option<PathBuf>,
+    pub withheld: Withheld,
 }
 
 impl Context {
@@ -49,7 +54,7 @@ impl Context {
             });
         }
         if source != "-" {
-            return Context::of_folder(source, file, None);
+            return Context::of_folder(source, file, None, Withheld::default());
         }
         let start = read(io::stdin()).context("could not read standard input")?;
         match (is_archive(&start), file) {
@@ -65,7 +70,12 @@ impl Context {
     }
 
     /// `inline` is the text of the Dockerfile, in place of a file.
-    pub fn of_folder(source: &str, file: Option<&str>, inline: Option<&str>) -> Result<Context> {
+    pub fn of_folder(
+        source: &str,
+        file: Option<&str>,
+        inline: Option<&str>,
+        withheld: Withheld,
+    ) -> Result<Context> {
         let path = shoal_cli_platform::path::canonical(source)
             .with_context(|| format!("could not open the context {source}"))?;
         if !path.is_dir() {
@@ -99,6 +109,7 @@ impl Context {
                 path,
                 ignored,
                 own_list,
+                withheld,
             })),
             dockerfile,
         })
@@ -168,8 +179,8 @@ impl Folder {
         self.visit(&[], |path, name, found| archive.add(path, name, found))
     }
 
-    /// Whether the file with this canonical path is sent.
-    pub fn sends(&self, file: &Path) -> bool {
+    /// Whether the file with this canonical path is in the folder, and not ignored.
+    pub fn has(&self, file: &Path) -> bool {
         let name = file.strip_prefix(&self.path);
         name.is_ok_and(|name| !self.ignored.exclude(&with_slashes(name).to_string_lossy()))
     }
@@ -187,8 +198,8 @@ impl Folder {
             if text.is_empty() {
                 return Ok(true);
             }
-            // The data that a restore has replaced.
-            if name.ends_with(KEPT_DIRECTORY) {
+            // The former has the data that a restore has replaced.
+            if name.ends_with(KEPT_DIRECTORY) || self.withheld.contains(path) {
                 return Ok(false);
             }
             if !prefixes.is_empty()
@@ -241,17 +252,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ignored_files_and_kept_versions_are_not_sent() {
+    fn ignored_files_secrets_and_kept_versions_are_not_sent() {
         let top = tempfile::tempdir().unwrap();
         let path = top.path().to_owned();
         fs::create_dir_all(path.join("data/.shoal-kept/db")).unwrap();
-        for name in ["app", "key"] {
+        for name in ["app", "key", "data/token"] {
             fs::write(path.join(name), "").unwrap();
         }
         let folder = Folder {
             path: path.clone(),
             ignored: Patterns::parse(b"key").unwrap(),
             own_list: None,
+            withheld: Arc::new([path.join("data/token")].into()),
         };
         let mut sent = Vec::new();
         let visited = folder.visit(&[], |_, name, _| {
@@ -260,7 +272,7 @@ mod tests {
         });
         visited.unwrap();
         assert_eq!(sent, ["app", "data"]);
-        assert!(folder.sends(&path.join("app")));
-        assert!(!folder.sends(&path.join("key")) && !folder.sends(&path.with_file_name("app")));
+        assert!(folder.has(&path.join("app")));
+        assert!(!folder.has(&path.join("key")) && !folder.has(&path.with_file_name("app")));
     }
 }

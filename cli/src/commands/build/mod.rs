@@ -2,6 +2,7 @@
 //!
 //! `request` and `context` say what is sent. `steps` folds the daemon's messages into a list, `view` makes text of that list, and
 //! `screen` prints it. Flags such as `--secret` need BuildKit's protocol instead: `plan`, `solve` and `session`.
+//! `service` makes either request from the `build` of a Compose file.
 
 mod context;
 mod plan;
@@ -10,6 +11,7 @@ mod raw_progress;
 mod request;
 mod run;
 pub mod screen;
+mod service;
 mod session;
 mod solve;
 mod steps;
@@ -21,11 +23,12 @@ use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use anyhow::{Context as _, Result, ensure};
 use clap::ArgMatches;
-pub use context::Context;
+pub use context::{Context, Withheld};
 use plan::Plan;
 pub use run::Run;
 use screen::Screen;
 use serde_json::json;
+pub use service::{ServicePlan, query};
 
 const IMAGE_ID: &str = "containerimage.config.digest";
 

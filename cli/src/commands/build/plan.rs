@@ -1,6 +1,6 @@
 //! The flags of a build as BuildKit's request, and as the list of what the session offers for it.
 
-use super::context::Context;
+use super::context::{Context, Withheld};
 use super::request;
 use super::session::{Agent, Directory, Layout, Offer, Sink};
 use crate::commands::values::{csv, extra_host};
@@ -13,6 +13,7 @@ use shoal_api_types::go::parse_bool;
 use shoal_cli_platform::path::canonical;
 use std::collections::BTreeMap;
 use std::io::{IsTerminal, Read};
+use std::path::PathBuf;
 
 /// BuildKit's limit.
 const SECRET_BYTES_MAX: u64 = 500 << 10;
@@ -26,6 +27,9 @@ pub struct Plan {
     /// Layouts whose index gets the exported cache or image, each with the tag.
     pub cache_tags: Vec<(Layout, String)>,
     pub image_tags: Vec<(Layout, String)>,
+    /// The base of the paths of contexts and caches. Empty for the working directory.
+    pub(super) directory: PathBuf,
+    pub(super) withheld: Withheld,
 }
 
 impl Plan {
@@ -51,7 +55,7 @@ impl Plan {
         Ok(plan)
     }
 
-    fn set(&mut self, option: impl Into<String>, value: impl Into<String>) {
+    pub(super) fn set(&mut self, option: impl Into<String>, value: impl Into<String>) {
         self.request
             .frontend_attributes
             .insert(option.into(), value.into());
@@ -81,22 +85,9 @@ impl Plan {
         for (key, value) in request::limits(m)? {
             self.set(if key == "shmsize" { "shm-size" } else { key }, value);
         }
-        for (prefix, values) in [
-            ("build-arg", request::arguments(m, daemon)),
-            ("label", list(m, "label")),
-        ] {
-            for (key, value) in pairs(&values) {
-                self.set(format!("{prefix}:{key}"), value.text());
-            }
-        }
-        if self
-            .request
-            .frontend_attributes
-            .get("build-arg:BUILDKIT_INLINE_CACHE")
-            .and_then(|value| parse_bool(value))
-            == Some(true)
-        {
-            self.add_cache_export("type=inline")?;
+        self.add_arguments(&request::arguments(m, daemon))?;
+        for (key, value) in pairs(&list(m, "label")) {
+            self.set(format!("label:{key}"), value.text());
         }
         if on(m, "no-cache") {
             self.set("no-cache", "");
@@ -105,10 +96,8 @@ impl Plan {
             self.set("image-resolve-mode", "pull");
         }
         for kind in ["provenance", "sbom"] {
-            match text(m, kind).map(|value| (parse_bool(value), value)) {
-                Some((Some(true), _)) => self.add_attestation(&format!("type={kind}"))?,
-                Some((None, value)) => self.add_attestation(&format!("type={kind},{value}"))?,
-                _ => {}
+            if let Some(value) = text(m, kind) {
+                self.add_attestation_of(kind, value)?;
             }
         }
         self.request.entitlements = list(m, "allow");
@@ -118,7 +107,17 @@ impl Plan {
         Ok(())
     }
 
-    fn add_context(&mut self, context: Context) {
+    pub(super) fn add_arguments(&mut self, arguments: &[String]) -> Result<()> {
+        for (key, value) in pairs(arguments) {
+            self.set(format!("build-arg:{key}"), value.text());
+            if key == "BUILDKIT_INLINE_CACHE" && parse_bool(value.text()) == Some(true) {
+                self.add_cache_export("type=inline")?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_context(&mut self, context: Context) {
         let (url, dockerfile) = match context {
             Context::Remote { url, dockerfile } => (url, dockerfile),
             Context::Piped { start, dockerfile } => {
@@ -131,7 +130,7 @@ impl Plan {
                     // The space keeps a pattern that begins with `#` from becoming a comment.
                     let patterns = format!(" {}", folder.ignored.lines().join("\n "));
                     definition.push(("Dockerfile.dockerignore", patterns.into()));
-                    Directory::Disk(folder.path.clone())
+                    Directory::Disk(folder.path.clone(), folder.withheld.clone())
                 });
                 self.offer.directories.extend([
                     ("dockerfile".into(), Directory::Memory(definition)),
@@ -146,7 +145,7 @@ impl Plan {
         }
     }
 
-    fn add_named_context(&mut self, given: &str) -> Result<()> {
+    pub(super) fn add_named_context(&mut self, given: &str) -> Result<()> {
         let (name, source) = given.split_once('=').context("expected NAME=SOURCE")?;
         let name = name
             .trim_start_matches("docker.io/")
@@ -159,7 +158,10 @@ impl Plan {
                 .rsplit_once(':')
                 .filter(|(_, tag)| !tag.contains(['/', '\\']))
                 .unwrap_or((tagged, "latest"));
-            let (layout, id) = (Layout::readable(path), self.offer.layouts.len());
+            let (layout, id) = (
+                Layout::readable(self.directory.join(path)),
+                self.offer.layouts.len(),
+            );
             let digest = match digest {
                 "" => layout
                     .find(tag)?
@@ -171,12 +173,14 @@ impl Plan {
         } else if source.contains("://") || source.starts_with("git@") {
             source.into()
         } else {
-            let path = canonical(source).ok().filter(|path| path.is_dir());
+            let path = canonical(self.directory.join(source))
+                .ok()
+                .filter(|path| path.is_dir());
             let path = path.with_context(|| format!("{source} is not a directory"))?;
             // The prefix keeps the name apart from `context` and `dockerfile`.
             self.offer
                 .directories
-                .insert(format!("_{name}"), Directory::Disk(path));
+                .insert(format!("_{name}"), Directory::Disk(path, self.withheld.clone()));
             format!("local:_{name}")
         };
         self.set(format!("context:{name}"), source);
@@ -203,9 +207,13 @@ impl Plan {
                 .and_then(|file| file.take(SECRET_BYTES_MAX + 1).read_to_end(&mut value));
             read.with_context(|| format!("could not read {name}"))?;
         }
+        self.offer_secret(id, value)
+    }
+
+    pub(super) fn offer_secret(&mut self, id: String, value: Vec<u8>) -> Result<()> {
         ensure!(
             value.len() as u64 <= SECRET_BYTES_MAX,
-            "{name} is larger than {} KiB",
+            "the secret {id} is larger than {} KiB",
             SECRET_BYTES_MAX >> 10
         );
         if value.is_empty() {
@@ -215,7 +223,7 @@ impl Plan {
         Ok(())
     }
 
-    fn add_agent(&mut self, given: &str) -> Result<()> {
+    pub(super) fn add_agent(&mut self, given: &str) -> Result<()> {
         let (id, paths) = match given.split_once('=') {
             Some((id, paths)) => (id, paths.to_owned()),
             None => (
@@ -228,6 +236,15 @@ impl Plan {
         Ok(())
     }
 
+    /// `value` is a boolean, or attributes such as `mode=max`.
+    pub(super) fn add_attestation_of(&mut self, kind: &str, value: &str) -> Result<()> {
+        match parse_bool(value) {
+            Some(true) => self.add_attestation(&format!("type={kind}")),
+            Some(false) => Ok(()),
+            None => self.add_attestation(&format!("type={kind},{value}")),
+        }
+    }
+
     fn add_attestation(&mut self, given: &str) -> Result<()> {
         self.set(format!("attest:{}", typed(given)?.0), given);
         Ok(())
@@ -237,11 +254,11 @@ impl Plan {
         self.request.cache.get_or_insert_default()
     }
 
-    fn add_cache_import(&mut self, given: &str) -> Result<()> {
+    pub(super) fn add_cache_import(&mut self, given: &str) -> Result<()> {
         for mut entry in cache_entries(given)? {
             if entry.r#type == "local" {
                 let path = entry.attributes.get("src").context("src= is missing")?.clone();
-                let layout = Layout::readable(&path);
+                let layout = Layout::readable(self.directory.join(&path));
                 let named = entry.attributes.get("digest").cloned();
                 // A cache only saves time.
                 let Some(digest) = named.or(layout.find(&cache_tag(&entry)).ok().flatten()) else {
@@ -256,17 +273,16 @@ impl Plan {
         Ok(())
     }
 
-    fn add_cache_export(&mut self, given: &str) -> Result<()> {
+    pub(super) fn add_cache_export(&mut self, given: &str) -> Result<()> {
         for entry in cache_entries(given)? {
             if entry.r#type == "local" {
                 let path = entry.attributes.get("dest").context("dest= is missing")?;
                 if entry.attributes.contains_key("reset") {
                     warn_ignored("cache-to reset=", "older blobs stay in the directory");
                 }
-                self.cache_tags.push((Layout::writable(path), cache_tag(&entry)));
-                self.offer
-                    .layouts
-                    .insert(format!("local:{path}"), Layout::writable(path));
+                let layout = Layout::writable(self.directory.join(path));
+                self.cache_tags.push((layout.clone(), cache_tag(&entry)));
+                self.offer.layouts.insert(format!("local:{path}"), layout);
             }
             self.caches().exports.push(entry);
         }
@@ -323,7 +339,7 @@ impl Plan {
         Ok(())
     }
 
-    fn add_output(&mut self, given: &str, shared: &Attributes) -> Result<()> {
+    pub(super) fn add_output(&mut self, given: &str, shared: &Attributes) -> Result<()> {
         let (kind, mut attributes) = match given {
             "-" => typed("type=tar")?,
             path if !path.contains("type=") => ("local".into(), [("dest".into(), path.into())].into()),

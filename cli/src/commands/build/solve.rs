@@ -27,7 +27,7 @@ const DESCRIPTOR: &str = "containerimage.descriptor";
 
 /// Returns the content of `--metadata-file`.
 pub async fn build(s: &Session, mut plan: Plan, run: &mut Run) -> Result<Json> {
-    let channel = connect(s, &mut plan.request, plan.offer).await?;
+    let (channel, _session) = connect(s, &mut plan.request, plan.offer).await?;
     let mut control = ControlClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let (mut watcher, r#ref) = (control.clone(), plan.request.r#ref.clone());
     plan.request.frontend = FRONTEND.into();
@@ -82,7 +82,7 @@ pub async fn call(s: &Session, mut plan: Plan, call: &str) -> Result<u8> {
     if let Some(key) = settings.keys().next() {
         bail!("invalid --call: {key} is neither format nor ignorestatus");
     }
-    let channel = connect(s, &mut plan.request, plan.offer).await?;
+    let (channel, _session) = connect(s, &mut plan.request, plan.offer).await?;
     let mut options = plan.request.frontend_attributes.clone();
     options.insert(
         "requestid".into(),
@@ -130,9 +130,13 @@ pub async fn call(s: &Session, mut plan: Plan, call: &str) -> Result<u8> {
     Ok(u8::from(has_failed && !ignores_status))
 }
 
-async fn connect(s: &Session, request: &mut SolveRequest, offer: session::Offer) -> Result<Channel> {
+async fn connect(
+    s: &Session,
+    request: &mut SolveRequest,
+    offer: session::Offer,
+) -> Result<(Channel, session::Served)> {
     [request.r#ref, request.session] = rand::random::<[u128; 2]>().map(|id| format!("{id:032x}"));
-    session::open(&s.client, &request.session, offer).await?;
+    let served = session::open(&s.client, &request.session, offer).await?;
     let mut connection = Some(hyper_util::rt::TokioIo::new(
         s.client.http2("/grpc", HeaderMap::new()).await?,
     ));
@@ -145,10 +149,8 @@ async fn connect(s: &Session, request: &mut SolveRequest, offer: session::Offer)
     });
     // An error's details travel in a header.
     let endpoint = Endpoint::from_static("http://localhost").http2_max_header_list_size(1 << 20);
-    endpoint
-        .connect_with_connector(once)
-        .await
-        .context("could not connect to the builder")
+    let channel = endpoint.connect_with_connector(once).await;
+    Ok((channel.context("could not connect to the builder")?, served))
 }
 
 fn failure(status: Status) -> Exit {

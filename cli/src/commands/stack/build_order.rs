@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 /// The images that one build makes and uses.
 pub struct BuildImages<'a> {
+    service: &'a str,
     build: &'a Build,
     made: BTreeSet<String>,
     /// `None` if the client cannot tell. Such a build runs alone.
@@ -15,9 +16,10 @@ pub struct BuildImages<'a> {
 
 impl<'a> BuildImages<'a> {
     /// `dockerfile` is empty if the client does not read it.
-    pub fn new(build: &'a Build, image: &str, dockerfile: &str) -> Self {
+    pub fn new(service: &'a str, build: &'a Build, image: &str, dockerfile: &str) -> Self {
         let names = build.tags.iter().map(String::as_str).chain([image]);
         BuildImages {
+            service,
             build,
             made: names.map(full_name).collect(),
             used: used_images(build, dockerfile),
@@ -25,9 +27,13 @@ impl<'a> BuildImages<'a> {
     }
 
     fn uses(&self, other: &BuildImages<'_>) -> bool {
-        self.used
-            .as_ref()
-            .is_some_and(|used| !used.is_disjoint(&other.made))
+        self.build
+            .service_contexts()
+            .any(|(_, service)| service == other.service)
+            || self
+                .used
+                .as_ref()
+                .is_some_and(|used| !used.is_disjoint(&other.made))
     }
 
     /// Whether the two must run one after the other. The second of two equal builds then comes from the cache.
@@ -70,26 +76,26 @@ pub fn next(builds: &[BuildImages<'_>], unfinished: &[usize], started: &BTreeSet
         .map(|(_, at)| at)
 }
 
-fn inputs(build: &Build) -> impl PartialEq {
-    (
-        &build.context,
-        &build.dockerfile,
-        &build.inline,
-        &build.args,
-        &build.query,
-    )
+fn inputs(build: &Build) -> Build {
+    Build {
+        tags: Vec::new(),
+        ..build.clone()
+    }
 }
 
 fn used_images(build: &Build, dockerfile: &str) -> Option<BTreeSet<String>> {
     let args = build.args.iter().filter_map(|arg| arg.split_once('='));
-    let target = build.query.iter().find(|(key, _)| key == "target");
     let mut options = Options {
         args: args.map(|(name, value)| (name.into(), value.into())).collect(),
-        target: target.map(|(_, stage)| stage.clone()).unwrap_or_default(),
+        target: build.target.clone().unwrap_or_default(),
         ..Options::default()
     };
     let parsed = Dockerfile::parse("Dockerfile", dockerfile.as_bytes(), &options).ok()?;
-    let mut used = BTreeSet::new();
+    let named = build
+        .contexts
+        .values()
+        .filter_map(|source| source.strip_prefix("docker-image://"));
+    let mut used: BTreeSet<String> = named.map(full_name).collect();
     // A name may depend on the node's platform.
     for architecture in ["amd64", "arm64"] {
         options.build_platform = Platform::new("linux", architecture, "");
@@ -111,17 +117,14 @@ mod tests {
     fn rounds(services: &[(&str, &str, &str)]) -> String {
         let build = |&(_, context, _): &(&str, &str, &str)| Build {
             context: context.into(),
-            dockerfile: None,
-            inline: None,
-            tags: Vec::new(),
             args: vec!["FLAVOUR=lib".into()],
-            query: Vec::new(),
-            needs_compose: false,
+            contexts: [("more".into(), context.into())].into(),
+            ..Build::default()
         };
         let builds: Vec<Build> = services.iter().map(build).collect();
         let images = builds.iter().zip(services);
         let images =
-            Vec::from_iter(images.map(|(build, (name, _, text))| BuildImages::new(build, name, text)));
+            Vec::from_iter(images.map(|(build, (name, _, text))| BuildImages::new(name, build, name, text)));
         let (mut unfinished, mut started, mut rounds) = (order(&images), BTreeSet::new(), Vec::new());
         while !unfinished.is_empty() {
             let mut round = Vec::new();
@@ -150,6 +153,10 @@ mod tests {
                 ("db", "d", "FROM debian"),
             ];
             assert_eq!(rounds(&services), "lib db, web", "{user}");
+        }
+        for context in ["service:lib", "docker-image://lib"] {
+            let services = [("web", context, "FROM more"), ("lib", "l", "FROM debian")];
+            assert_eq!(rounds(&services), "lib, web");
         }
         let stage = "FROM debian AS lib\nFROM lib";
         assert_eq!(

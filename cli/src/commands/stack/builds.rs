@@ -2,22 +2,19 @@
 
 use super::build_order::{self, BuildImages};
 use super::contexts::Contexts;
-use super::local_images::LocalImages;
 use super::project::Project;
 use crate::commands::build::screen::Screen;
-use crate::commands::build::{Context, Run};
+use crate::commands::build::{self, Context, Run, ServicePlan};
 use crate::commands::image::args::with_query;
 use crate::leaf::Session;
-use crate::parse::pairs;
-use crate::settings;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use serde_json::json;
-use shoal_api_client::{Error, Target};
-use shoal_node_core_compose::{Build, Finding, Service, Stack};
+use shoal_api_client::Error;
+use shoal_cli_platform::path::canonical;
+use shoal_node_core_compose::{Build, Finding, Service, Stack, selection};
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Stdio;
+use std::path::Path;
 use std::rc::Rc;
 
 /// Each still gets a few rows of a small terminal. The node limits their steps itself.
@@ -25,7 +22,6 @@ const PARALLEL: usize = 4;
 
 pub struct Builds<'a> {
     pub s: &'a Session,
-    pub local: &'a LocalImages<'a>,
     pub project: &'a Project,
     pub contexts: Contexts<'a>,
     /// Names no image.
@@ -36,27 +32,40 @@ pub struct Builds<'a> {
 struct Job<'a> {
     service: &'a Service,
     build: &'a Build,
-    /// `None` if Compose builds it.
-    context: Option<Context>,
+    request: Request<'a>,
+}
+
+enum Request<'a> {
+    /// `POST /build`, which deployers may use too, and which sends only the changed parts of files.
+    Upload(Context),
+    Session(Box<ServicePlan<'a>>),
 }
 
 impl Builds<'_> {
-    /// Returns the images' ids by service; `None` for a build that a dry run skips. The first failure cancels all builds.
-    pub async fn run(&self, services: &[&Service]) -> Result<BTreeMap<String, Option<String>>> {
+    /// Returns the images' ids by service. The first failure cancels all builds.
+    pub async fn run(&self, services: &[&Service]) -> Result<BTreeMap<String, String>> {
         let (mut jobs, mut images) = (BTreeMap::new(), Vec::new());
         for &service in services {
             let Some(build) = &service.build else { continue };
-            let context = self.context(service, build)?;
-            let dockerfile = context.as_ref().map(Context::dockerfile_text).unwrap_or_default();
+            let context = open_context(self.project, build).with_context(|| failed(&service.key))?;
+            let dockerfile = context.dockerfile_text();
+            let request = self
+                .request(build, context)
+                .with_context(|| failed(&service.key))?;
             jobs.insert(
                 images.len(),
                 Job {
                     service,
                     build,
-                    context,
+                    request,
                 },
             );
-            images.push(BuildImages::new(build, service.image(), &dockerfile));
+            images.push(BuildImages::new(
+                &service.key,
+                build,
+                service.image(),
+                &dockerfile,
+            ));
         }
         let board = (jobs.len() > 1).then(Rc::default);
         let (mut unfinished, mut started) = (build_order::order(&images), BTreeSet::new());
@@ -73,7 +82,8 @@ impl Builds<'_> {
                 if let Some(board) = &board {
                     screen = screen.beside_others(board, &key);
                 }
-                running.push(async move { (at, key, self.build(job, screen).await) });
+                let built = ids.clone();
+                running.push(async move { (at, key, self.build(job, &built, screen).await) });
             }
             let Some((at, key, id)) = running.next().await else {
                 return Ok(ids);
@@ -84,69 +94,46 @@ impl Builds<'_> {
         }
     }
 
-    fn context(&self, service: &Service, build: &Build) -> Result<Option<Context>> {
-        ensure!(
-            !build.needs_compose || self.contexts.scope.is_none(),
-            "services.{}.build needs `docker compose build`, which is for admins: remove the keys that the note names, or push the image and pass --no-build",
-            service.key
-        );
-        let context = (!build.needs_compose).then(|| open_context(self.project, build));
-        context.transpose().with_context(|| failed(&service.key))
+    fn request<'a>(&self, build: &'a Build, context: Context) -> Result<Request<'a>> {
+        let Some(key) = build.session_key() else {
+            return Ok(Request::Upload(context));
+        };
+        if self.contexts.scope.is_some() {
+            bail!("only admins can build with {key}: remove the key, or push the image and pass --no-build");
+        }
+        let (project, withheld) = (self.project, self.project.withheld_files());
+        let plan = ServicePlan::new(self.s, build, context, &project.directory, project, withheld)?;
+        Ok(Request::Session(Box::new(plan)))
     }
 
-    async fn build(&self, job: Job<'_>, screen: Screen) -> Result<Option<String>> {
+    async fn build(&self, job: Job<'_>, built: &BTreeMap<String, String>, screen: Screen) -> Result<String> {
         let Job {
             service,
             build,
-            context,
+            request,
         } = job;
-        if self.dry_run && context.is_none() {
-            eprintln!(
-                "note: services.{}.build: not built, so changed sources are not shown",
-                service.key
-            );
-            return Ok(None);
-        }
-        if !self.quiet && (context.is_none() || self.dry_run) {
+        if !self.quiet && self.dry_run {
             eprintln!("Building {}", service.key);
         }
-        let id = match context {
-            Some(context) => self.build_directly(service, build, context, screen).await,
-            None => build_by_compose(self.s, self.local, self.project, service, self.quiet).await,
-        };
-        id.map(Some)
+        let names = build.tags.iter().map(String::as_str).chain([service.image()]);
+        let names = Vec::from_iter(names.filter(|_| !self.dry_run));
+        let run = Run::new(screen).for_service(&service.spec.name);
+        match request {
+            Request::Upload(context) => self.upload(build, &names, context, run).await,
+            Request::Session(plan) => plan.run(self.s, &service.spec.name, &names, built, run).await,
+        }
     }
 
-    async fn build_directly(
-        &self,
-        service: &Service,
-        build: &Build,
-        context: Context,
-        screen: Screen,
-    ) -> Result<String> {
+    async fn upload(&self, build: &Build, names: &[&str], context: Context, mut run: Run) -> Result<String> {
         let s = self.s;
-        let proxies = settings::proxies(&s.client.target().to_string(), &build.args);
-        let args = json!(pairs(&[build.args.clone(), proxies].concat())).to_string();
-        let fixed = [
-            ("version", "2"),
-            ("dockerfile", context.dockerfile_name()),
-            ("remote", context.url()),
-            ("buildargs", &args),
-        ];
-        let tags = build
-            .tags
-            .iter()
-            .map(String::as_str)
-            .chain([service.image()])
-            .filter(|_| !self.dry_run);
-        let mut query = build.query.clone();
+        let mut query = build::query(s, build, &context);
         query.extend(
-            tags.map(|tag| ("t", tag))
-                .chain(fixed)
+            names
+                .iter()
+                .map(|name| ("t", *name))
                 .chain(self.contexts.scope.map(|stack| ("stack", stack)))
                 .map(|(key, value)| (key.into(), value.into())),
         );
-        let mut run = Run::new(screen).for_service(&service.spec.name);
         let file = build.dockerfile.as_deref();
         let kept = self.contexts.upload(&context, &mut run).await?;
         if let Some((kept, rest)) = kept.zip(context.only_dockerfile()) {
@@ -165,23 +152,36 @@ impl Builds<'_> {
     }
 }
 
-/// Only a note, since a Dockerfile may copy the file on purpose.
+/// Explains why a Dockerfile does not find a secret's file.
 pub fn secrets_in_contexts(project: &Project, stack: &Stack) -> Vec<Finding> {
-    let builds = stack.selected().filter_map(|service| service.build.as_ref());
-    let contexts = Vec::from_iter(builds.filter_map(|build| open_context(project, build).ok()));
-    let mut secrets = project.secret_files();
-    secrets.retain(|path, _| {
+    let services = selection::needed_builds(stack);
+    let builds = Vec::from_iter(services.iter().filter_map(|service| service.build.as_ref()));
+    let contexts = Vec::from_iter(
+        builds
+            .iter()
+            .filter_map(|build| open_context(project, build).ok()),
+    );
+    let named = builds.iter().flat_map(|build| build.contexts.values());
+    let named = Vec::from_iter(named.filter_map(|source| canonical(project.directory.join(source)).ok()));
+    if contexts.is_empty() {
+        return Vec::new();
+    }
+    let is_in_context = |path: &Path| {
         contexts
             .iter()
             .filter_map(Context::folder)
-            .any(|folder| folder.sends(path))
-    });
-    let note = |key: String| Finding {
-        key: format!("secrets.{key}.file"),
-        message: "is in a build context, so `COPY . .` would put it into an image: list it in .dockerignore"
-            .into(),
+            .any(|folder| folder.has(path))
+            || named.iter().any(|folder| path.starts_with(folder))
     };
-    secrets.into_values().map(note).collect()
+    let note = |(_, key)| Finding {
+        key: format!("secrets.{key}.file"),
+        message: "is left out of the build context: a step can read it through build.secrets".into(),
+    };
+    let secrets = project.all_secret_files().iter();
+    secrets
+        .filter(|(path, _)| is_in_context(path))
+        .map(note)
+        .collect()
 }
 
 fn failed(service: &str) -> String {
@@ -205,43 +205,6 @@ fn open_context(project: &Project, build: &Build) -> Result<Context> {
         &directory.to_string_lossy(),
         file.as_deref(),
         build.inline.as_deref(),
+        project.withheld_files(),
     )
-}
-
-async fn build_by_compose(
-    s: &Session,
-    local: &LocalImages<'_>,
-    project: &Project,
-    service: &Service,
-    quiet: bool,
-) -> Result<String> {
-    let shared = s
-        .client
-        .share()
-        .await
-        .context("could not create a socket for Compose")?;
-    let mut connection = vec!["--host".to_owned(), shared.host.clone()];
-    if let Target::Tcp { tls: Some(tls), .. } = s.client.target() {
-        connection.push(if tls.verify { "--tlsverify" } else { "--tls" }.into());
-        for (flag, file) in [
-            ("--tlscacert", &tls.ca),
-            ("--tlscert", &tls.cert),
-            ("--tlskey", &tls.key),
-        ] {
-            connection.extend(
-                file.iter()
-                    .flat_map(|file| [flag.into(), file.display().to_string()]),
-            );
-        }
-    }
-    let args = ["build", &format!("--quiet={quiet}"), "--", &service.key];
-    let status = project
-        .compose
-        .run(&connection, &args, || Stdio::from(std::io::stderr()))?
-        .status;
-    ensure!(status.success(), "`docker compose build` ended with {status}");
-    local
-        .id(service.image())
-        .await?
-        .context("`docker compose build` left no image on the node: select the default builder")
 }

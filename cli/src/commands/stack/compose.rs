@@ -1,10 +1,13 @@
-//! Runs Docker Compose on a project.
+//! Runs Docker Compose, only to resolve a project.
 
 use crate::settings;
 use anyhow::{Context, Result, anyhow, bail};
 use shoal_node_core_compose::{Document, unset};
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
+
+/// Without a terminal, Compose prints a warning as a log record.
+const WARNING: &str = "level=warning msg=";
 
 /// The options and the standard input that select a project.
 #[derive(Default, Clone)]
@@ -19,7 +22,9 @@ impl Compose {
     /// Also returns the variables that are not set.
     pub fn load(&self) -> Result<(Document, Vec<String>)> {
         let (mut document, warnings) = self.resolve_with_warnings(&["config"])?;
-        warnings.iter().for_each(|line| eprintln!("{line}"));
+        for warning in relevant(&warnings) {
+            eprintln!("warning: {warning}");
+        }
         if !document.missing_route_secrets().is_empty() {
             document.add_route_secrets(&self.resolve(&["--all-resources", "config"])?);
         }
@@ -48,30 +53,30 @@ impl Compose {
     }
 
     fn resolve_with_warnings(&self, args: &[&str]) -> Result<(Document, Vec<String>)> {
-        let output = self.run(&[], args, Stdio::piped)?;
+        let output = self.run(args)?;
         let errors = String::from_utf8_lossy(&output.stderr);
-        let lines = errors
-            .lines()
-            .filter(|line| !line.contains("`version` is obsolete"));
-        let lines: Vec<String> = lines.map(readable).collect();
+        let lines: Vec<String> = errors.lines().map(str::to_owned).collect();
         if !output.status.success() {
             let key = if errors.contains("dependency cycle") {
                 "depends_on: "
             } else {
                 ""
             };
-            bail!("could not read the project: {key}{}", lines.join("\n"));
+            let warnings = relevant(&lines)
+                .into_iter()
+                .map(|text| format!("warning: {text}"));
+            let causes = lines.iter().filter(|line| !line.contains(WARNING)).cloned();
+            let text = Vec::from_iter(causes.chain(warnings)).join("\n");
+            bail!("could not read the project: {key}{text}");
         }
         Document::parse(&String::from_utf8_lossy(&output.stdout))
             .map(|document| (document, lines))
             .map_err(|why| anyhow!("could not read the output of Compose: {why}"))
     }
 
-    /// `connection` has options of the docker CLI, such as `--host`.
-    pub fn run(&self, connection: &[String], args: &[&str], output: fn() -> Stdio) -> Result<Output> {
+    pub fn run(&self, args: &[&str]) -> Result<Output> {
         let mut command = Command::new(super::compose_program::find()?);
         command
-            .args(connection)
             .env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND")
             .args(&self.options)
             .args(args)
@@ -79,8 +84,8 @@ impl Compose {
             .envs(settings::env("DOCKER_CONFIG").map(|dir| ("DOCKER_CONFIG", dir)));
         let mut child = command
             .stdin(Stdio::piped())
-            .stdout(output())
-            .stderr(output())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
             .spawn()
             .context("could not start Compose")?;
         let stdin = child.stdin.take();
@@ -93,10 +98,42 @@ impl Compose {
     }
 }
 
-/// Without a terminal, Compose prints a warning as a log record.
-fn readable(line: &str) -> String {
-    let message = line
-        .split_once("level=warning msg=")
-        .and_then(|(_, quoted)| serde_json::from_str::<String>(quoted).ok());
-    message.map_or(line.into(), |message| format!("warning: {message}"))
+/// The warnings about how the project was resolved. Compose's others differ by version and concern its own runtime, such as
+/// that it ignores `deploy.placement`.
+fn relevant(lines: &[String]) -> Vec<String> {
+    let unset = unset::variables(lines).into_iter();
+    let unset = unset.map(|name| format!("the variable {name} is not set, so its value is empty"));
+    let message = |line: &String| serde_json::from_str::<String>(line.split_once(WARNING)?.1).ok();
+    // Compose names the one that it chose only if it finds several.
+    let chosen = lines.iter().filter_map(message).filter_map(|message| {
+        let file = message.strip_prefix("Using ")?;
+        Some(format!(
+            "several Compose files have a default name, and {file} is used: choose with -c"
+        ))
+    });
+    chosen.chain(unset).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_warnings_about_resolving_the_project_are_shown() {
+        let lines = [
+            "a.yaml: the attribute `version` is obsolete, it will be ignored",
+            "service web: deploy.placement is only honored by the Swarm scheduler",
+            r#"The "PW" variable is not set. Defaulting to a blank string."#,
+            r#"The "PW" variable is not set. Defaulting to a blank string."#,
+            "Found multiple config files with supported names: /compose.yaml, /compose.yml",
+            "Using /compose.yaml",
+        ];
+        assert_eq!(
+            relevant(&lines.map(|line| format!("time=\"0\" {WARNING}{line:?}"))),
+            [
+                "several Compose files have a default name, and /compose.yaml is used: choose with -c",
+                "the variable PW is not set, so its value is empty"
+            ]
+        );
+    }
 }

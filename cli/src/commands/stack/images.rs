@@ -37,14 +37,10 @@ pub async fn resolve(
     let local = &api::retry(async || LocalImages::open(s, is_admin).await).await?;
     // A deployer's builds are confined to the stack.
     let scope = (!is_admin).then_some(stack.name.as_str());
-    let needed = stack
-        .services
-        .iter()
-        .filter(|service| selection::needs_build(stack, service));
-    let needed: Vec<&Service> = needed.collect();
+    let needed = selection::needed_builds(stack);
     let mut images = BTreeMap::new();
     if on(m, "no-build") {
-        for service in needed.iter().filter(|service| service.build.is_some()) {
+        for service in &needed {
             let image = match refreshed(s, local, m, service).await? {
                 None => built_id(local, service.image(), scope).await?,
                 image => image,
@@ -54,13 +50,18 @@ pub async fn resolve(
     } else {
         let builds = Builds {
             s,
-            local,
             project,
             contexts: Contexts::new(s, project, &stack.name, scope),
             dry_run,
             quiet: on(m, "quiet"),
         };
-        images = builds.run(&needed).await?;
+        images.extend(
+            builds
+                .run(&needed)
+                .await?
+                .into_iter()
+                .map(|(key, id)| (key, Some(id))),
+        );
     }
     for service in &mut stack.services {
         let (Some(build), Some(image)) = (&service.build, images.remove(&service.key)) else {

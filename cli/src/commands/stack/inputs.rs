@@ -3,7 +3,6 @@
 use super::compose::Compose;
 use shoal_node_core_compose::inputs::{Inputs, Source};
 use std::path::Path;
-use std::process::Stdio;
 
 /// `environment` looks up variables. `files` reads the project's own files, without those that they include or extend.
 pub fn read(
@@ -19,7 +18,7 @@ pub fn read(
         "--no-path-resolution",
         "--no-consistency",
     ];
-    let output = compose.run(&[], &args, Stdio::piped).ok()?;
+    let output = compose.run(&args).ok()?;
     let files = match output.status.success() {
         true => vec![String::from_utf8_lossy(&output.stdout).into_owned()],
         // Compose 2.26 rejects a variable in the place of a number.

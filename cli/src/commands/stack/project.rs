@@ -2,6 +2,7 @@
 
 use super::compose::Compose;
 use super::{git, inputs};
+use crate::commands::build::Withheld;
 use crate::parse::{list, text};
 use crate::settings;
 use anyhow::{Context, Result, ensure};
@@ -42,6 +43,9 @@ pub struct Project {
     /// The document with its paths as they were written.
     relative: OnceCell<Option<Document>>,
     origin: OnceCell<Option<String>>,
+    /// Whether Compose can read the project again.
+    is_repeatable: bool,
+    all_secret_files: OnceCell<BTreeMap<PathBuf, String>>,
     /// The variables that the files use and that are not set.
     pub unset: Vec<String>,
     /// None if they are unknown, as in a document that is resolved already.
@@ -85,6 +89,7 @@ impl Project {
             "--file=-".into(),
             format!("--project-directory={}", directory.display()),
         ]);
+        let mut is_repeatable = false;
         let ((mut document, unset), inputs, relative) = match Document::parse(&compose.input) {
             Ok(document) if files.len() == 1 && document.is_resolved() => {
                 ((document, Vec::new()), None, OnceCell::from(None))
@@ -93,7 +98,7 @@ impl Project {
                 let own_files = || read_files(&files, &directory, &compose.input);
                 let env_files = list(m, "env-file");
                 let paths = files.iter().chain(&env_files).map(PathBuf::from);
-                let is_repeatable = !paths.chain([directory.join(".env")]).any(|path| is_pipe(&path));
+                is_repeatable = !paths.chain([directory.join(".env")]).any(|path| is_pipe(&path));
                 let read = || inputs::read(&compose, &environment, &directory, own_files);
                 let (loaded, inputs) = std::thread::scope(|scope| {
                     let reader = scope.spawn(move || is_repeatable.then(read).flatten());
@@ -120,6 +125,8 @@ impl Project {
             compose,
             relative,
             origin: OnceCell::new(),
+            is_repeatable,
+            all_secret_files: OnceCell::new(),
             unset,
             inputs,
         };
@@ -179,8 +186,31 @@ impl Project {
 
     /// The keys of the secrets that are read from files, by canonical path.
     pub fn secret_files(&self) -> BTreeMap<PathBuf, String> {
+        self.secret_files_of(&self.document)
+    }
+
+    /// Includes the secrets that Compose omits, such as those of other profiles.
+    pub fn all_secret_files(&self) -> &BTreeMap<PathBuf, String> {
+        self.all_secret_files.get_or_init(|| {
+            // Compose 2.26.0 lacks the first flag.
+            let commands = [["--all-resources", "config"], ["config", "--no-interpolate"]];
+            let mut commands = commands.iter().filter(|_| self.is_repeatable);
+            let whole = commands.find_map(|args| self.compose.resolve(args).ok());
+            let documents = whole.iter().chain([&self.document]);
+            documents
+                .flat_map(|document| self.secret_files_of(document))
+                .collect()
+        })
+    }
+
+    /// The files that no build context has.
+    pub fn withheld_files(&self) -> Withheld {
+        Withheld::new(self.all_secret_files().keys().cloned().collect())
+    }
+
+    fn secret_files_of(&self, document: &Document) -> BTreeMap<PathBuf, String> {
         let mut files = BTreeMap::new();
-        for (key, path) in self.document.secret_files() {
+        for (key, path) in document.secret_files() {
             if let Ok(real) = canonical(self.directory.join(from_linux(path))) {
                 files.insert(real, key.to_owned());
             }

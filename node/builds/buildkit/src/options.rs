@@ -3,6 +3,7 @@
 use crate::session::UPLOAD;
 use crate::status;
 use crate::warnings::Warnings;
+use shoal_api_buildkit::SERVICE_OPTION;
 use shoal_node_builder::{Context, Error, Job};
 use shoal_node_core_build::{Network, NoCache, Ulimit};
 use shoal_node_drivers_images::{Digest, Platform};
@@ -11,6 +12,7 @@ use tonic::Status;
 
 pub(crate) type Options = BTreeMap<String, String>;
 
+const SERVICE_BYTES_MAX: usize = 255;
 /// The allowance for `--network=host`.
 const HOST_NETWORK: &str = "network.host";
 /// The allowance for `RUN --device`: alone for all devices, or as `device=NAME`.
@@ -137,6 +139,8 @@ pub(crate) fn apply(
                     "name the directory in the context's URL instead, as in REPOSITORY#BRANCH:DIRECTORY",
                 ));
             }
+            // Only admins use this protocol, so no stack confines the build.
+            SERVICE_OPTION if value.len() <= SERVICE_BYTES_MAX => job.service = Some(format!("/{value}")),
             "hostname" => job.sandbox.hostname.clone_from(value),
             "memory" => job.limits.memory = number()?,
             "memswap" => job.limits.memory_swap = number()?,
@@ -319,6 +323,7 @@ mod tests {
                 ("context:dep", "input:0-a::linux/amd64"),
                 ("context:more", "local:more"),
                 ("vcs:revision", "of no interest"),
+                (SERVICE_OPTION, "shop_web"),
                 ("newer", "1"),
             ],
             &[],
@@ -327,6 +332,7 @@ mod tests {
         assert_eq!((&job.dockerfile[..], job.platforms.len()), ("x/Dockerfile", 2));
         assert_eq!((&job.build_args["A"][..], &job.labels["l"][..]), ("1", "2"));
         assert_eq!(job.no_cache, NoCache::Stages(vec!["one".into(), "two".into()]));
+        assert_eq!(job.service.as_deref(), Some("/shop_web"));
         assert_eq!(job.sandbox.hosts[1], ("b".into(), "::1".into()));
         assert_eq!(
             (job.sandbox.ulimits[0].soft, job.sandbox.ulimits[0].hard),

@@ -55,7 +55,9 @@ pub use plan::{Action, Plan, Step, plan, plan_before_handover};
 pub use reader::{Finding, Findings, UNKNOWN_KEY};
 pub use shoal_node_core_cluster::status;
 pub use shoal_node_core_host::task::routed_port::STILL_SERVES;
-pub use stack::{Build, Content, ContentKind, Network, STACK_LABEL, Service, Stack, Target, waves};
+pub use stack::{
+    Build, BuildSecret, Content, ContentKind, Network, STACK_LABEL, Service, Stack, Target, waves,
+};
 pub use translate::{FILE_BYTES_MAX, File, NOT_A_FILE, Sources, translate};
 pub use version::Live;
 pub use volumes::confirmed;

@@ -6,6 +6,7 @@ use crate::stack::dependencies;
 use crate::{Action, Cluster, Content, ContentKind, Finding, Findings, Plan, Service, Stack};
 use shoal_api_types::labels::{STACK_DATA_NODE, ServiceOptions, http_secrets};
 use shoal_api_types::swarm::{self as api, ServiceSpec};
+use std::collections::BTreeSet;
 
 /// Fails if the file lacks one of `keys`.
 pub fn select(stack: &mut Stack, keys: Vec<String>) -> Result<(), String> {
@@ -21,8 +22,28 @@ pub fn select(stack: &mut Stack, keys: Vec<String>) -> Result<(), String> {
     Ok(())
 }
 
+/// The services whose builds the deploy needs, with those that these builds name as contexts.
+pub fn needed_builds(stack: &Stack) -> Vec<&Service> {
+    let direct = stack
+        .services
+        .iter()
+        .filter(|service| needs_build(stack, service));
+    let mut pending: Vec<&str> = direct.map(|service| service.key.as_str()).collect();
+    let mut needed = BTreeSet::new();
+    while let Some(key) = pending.pop() {
+        let service = stack.services.iter().find(|service| service.key == key);
+        if needed.insert(key)
+            && let Some(build) = service.and_then(|service| service.build.as_ref())
+        {
+            pending.extend(build.service_contexts().map(|(_, other)| other));
+        }
+    }
+    let built = stack.services.iter().filter(|service| service.build.is_some());
+    built.filter(|service| needed.contains(&*service.key)).collect()
+}
+
 /// Whether the deploy needs this service's build: for itself, or for a named service that uses its image.
-pub fn needs_build(stack: &Stack, service: &Service) -> bool {
+fn needs_build(stack: &Stack, service: &Service) -> bool {
     let tags = service.build.iter().flat_map(|build| &build.tags);
     let names: Vec<&str> = tags.map(String::as_str).chain([service.image()]).collect();
     let is_built = |user: &Service| {

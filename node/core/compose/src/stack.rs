@@ -3,10 +3,12 @@
 //! The client sends it to the leader, which stores it during the deploy. A new field therefore needs a default.
 
 use serde::{Deserialize, Serialize};
+use shoal_api_types::container::Ulimit;
 use shoal_api_types::network::NetworkCreateRequest;
 use shoal_api_types::swarm::{SecretSpec, ServiceSpec};
 use shoal_node_core_cluster::data::groups::network_owner;
 use shoal_node_core_schedule::depends::{self, Cycle};
+use std::collections::BTreeMap;
 
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The image as the file names it.
@@ -93,10 +95,64 @@ pub struct Build {
     pub tags: Vec<String>,
     /// `NAME=VALUE`.
     pub args: Vec<String>,
-    /// Further parameters of `POST /build`.
-    pub query: Vec<(String, String)>,
-    /// It needs a BuildKit session, so Compose must run it.
-    pub needs_compose: bool,
+    pub target: Option<String>,
+    pub network: Option<String>,
+    pub platforms: Vec<String>,
+    pub no_cache: bool,
+    pub pull: bool,
+    pub shm_size: Option<i64>,
+    pub labels: BTreeMap<String, String>,
+    pub cache_from: Vec<String>,
+    pub ulimits: Vec<Ulimit>,
+    /// Names and addresses.
+    pub hosts: Vec<(String, String)>,
+    /// By id. They are read only when the image is built.
+    pub secrets: BTreeMap<String, BuildSecret>,
+    /// By id: a key file or an agent's socket, or `None` for the user's agent.
+    pub ssh: BTreeMap<String, Option<String>>,
+    /// By name: a directory, a URL, or `service:KEY`.
+    pub contexts: BTreeMap<String, String>,
+    pub cache_to: Vec<String>,
+    pub no_cache_filter: Vec<String>,
+    pub entitlements: Vec<String>,
+    /// The values of `provenance` and `sbom`, unless they are false.
+    pub attestations: BTreeMap<&'static str, String>,
+}
+
+impl Build {
+    /// A key for which the builder calls the client back, or that `POST /build` lacks.
+    pub fn session_key(&self) -> Option<&'static str> {
+        let keys = [
+            ("secrets", !self.secrets.is_empty()),
+            ("ssh", !self.ssh.is_empty()),
+            ("additional_contexts", !self.contexts.is_empty()),
+            ("platforms", self.platforms.len() > 1),
+            (
+                "cache_from",
+                self.cache_from.iter().any(|cache| cache.contains('=')),
+            ),
+            ("cache_to", !self.cache_to.is_empty()),
+            ("no_cache_filter", !self.no_cache_filter.is_empty()),
+            ("entitlements", !self.entitlements.is_empty()),
+        ];
+        let key = keys.into_iter().find(|(_, is_set)| *is_set).map(|(key, _)| key);
+        key.or(self.attestations.keys().next().copied())
+    }
+
+    /// The contexts that are the images of other services, as name and service.
+    pub fn service_contexts(&self) -> impl Iterator<Item = (&str, &str)> {
+        let contexts = self.contexts.iter();
+        contexts.filter_map(|(name, source)| Some((name.as_str(), source.strip_prefix("service:")?)))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum BuildSecret {
+    File(String),
+    Variable(String),
+    Content(String),
+    /// Only the cluster or a driver has the value.
+    External,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

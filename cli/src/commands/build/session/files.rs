@@ -1,7 +1,7 @@
 //! Sends contexts: the listing of a directory, then the files that the daemon requests from it.
 
 use super::call::{CHUNK_BYTES, Call};
-use crate::commands::build::context::Folder;
+use crate::commands::build::context::{Folder, Withheld};
 use anyhow::{Context, Result, bail};
 use shoal_api_buildkit::files::{Packet, Stat, packet::Type};
 use shoal_api_buildkit::mode::{self, Kind};
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 #[derive(Clone)]
 pub enum Directory {
-    Disk(PathBuf),
+    Disk(PathBuf, Withheld),
     /// Sorted by name.
     Memory(Vec<(&'static str, Vec<u8>)>),
 }
@@ -21,10 +21,11 @@ pub enum Directory {
 impl Directory {
     pub(super) fn list(&self, wanted: &[String], ignored: Patterns) -> Result<Vec<Stat>> {
         let folder = match self {
-            Directory::Disk(path) => Folder {
+            Directory::Disk(path, withheld) => Folder {
                 path: path.clone(),
                 ignored,
                 own_list: None,
+                withheld: withheld.clone(),
             },
             Directory::Memory(files) => {
                 let stat = |(name, text): &(&'static str, Vec<u8>)| Stat {
@@ -74,7 +75,7 @@ impl Directory {
 
     fn send_file(&self, id: u32, name: &Path, call: &Call<Packet, Packet>) -> Result<()> {
         let mut file: Box<dyn Read> = match self {
-            Directory::Disk(top) => Box::new(std::fs::File::open(top.join(name))?),
+            Directory::Disk(top, _) => Box::new(std::fs::File::open(top.join(name))?),
             Directory::Memory(files) => Box::new(&files[id as usize].1[..]),
         };
         loop {

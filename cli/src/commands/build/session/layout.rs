@@ -22,14 +22,14 @@ pub struct Layout {
 }
 
 impl Layout {
-    pub fn readable(path: &str) -> Layout {
+    pub fn readable(path: impl Into<PathBuf>) -> Layout {
         Layout {
             path: path.into(),
             is_writable: false,
         }
     }
 
-    pub fn writable(path: &str) -> Layout {
+    pub fn writable(path: impl Into<PathBuf>) -> Layout {
         Layout {
             path: path.into(),
             is_writable: true,

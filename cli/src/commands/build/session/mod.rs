@@ -29,7 +29,10 @@ use shoal_api_buildkit::ssh::ssh_server::SshServer;
 use shoal_api_buildkit::upload::upload_server::UploadServer;
 use shoal_api_client::Client;
 use std::sync::Arc;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
+
+pub type Served = AbortOnDropHandle<hyper::Result<()>>;
 
 const METHODS: [&str; 6] = [
     "/moby.filesync.v1.FileSync/DiffCopy",
@@ -40,14 +43,14 @@ const METHODS: [&str; 6] = [
     "/moby.sshforward.v1.SSH/ForwardAgent",
 ];
 
-/// Serves until the process ends. A broken session fails the build, which reports it.
-pub async fn open(client: &Client, id: &str, offer: Offer) -> Result<()> {
+/// Serves until the result is dropped. A broken session fails the build, which reports it.
+pub async fn open(client: &Client, id: &str, offer: Offer) -> Result<Served> {
     // The daemon keeps a copy of the directories under this key, and next time requests only changed files.
     let mut key = Sha256::new_with_prefix(
         std::fs::read("/etc/machine-id").unwrap_or_else(|_| shoal_cli_platform::host_name().into()),
     );
     for directory in offer.directories.values() {
-        if let Directory::Disk(path) = directory {
+        if let Directory::Disk(path, _) = directory {
             key.update(path.as_os_str().as_encoded_bytes());
         }
     }
@@ -72,6 +75,6 @@ pub async fn open(client: &Client, id: &str, offer: Offer) -> Result<()> {
     let mut http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     // The patterns of `.dockerignore` arrive as headers.
     http.max_header_list_size(4 << 20);
-    shoal_node_spawn::spawn(http.serve_connection(connection, TowerToHyperService::new(routes.prepare())));
-    Ok(())
+    let served = http.serve_connection(connection, TowerToHyperService::new(routes.prepare()));
+    Ok(AbortOnDropHandle::new(shoal_node_spawn::spawn(served)))
 }

@@ -20,7 +20,7 @@ pub(super) fn declared(project: &Project<'_>) -> Vec<Content> {
         let [mounted, built_with] =
             ["", "/build"].map(|parent| sources(project, &format!("{parent}/{section}")));
         for (key, entry) in project.root.get(section).entries() {
-            // Compose hands a build's secret to the builder. The cluster must not keep it.
+            // The client hands a build's secret to the builder. The cluster must not keep it.
             if built_with.contains(key) && !mounted.contains(key) {
                 entry.accept();
                 continue;

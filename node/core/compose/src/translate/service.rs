@@ -55,7 +55,7 @@ pub(super) fn translate(
         .set_keys("profiles label_file")
         .for_each(|applied| applied.accept());
 
-    let build = build::translate(entry);
+    let build = build::translate(project, entry);
     let image = entry.get("image").text().map(str::to_owned).unwrap_or_else(|| {
         if build.is_none() {
             entry.get("image").refuse("is missing: set image or build");

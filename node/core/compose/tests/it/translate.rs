@@ -85,3 +85,44 @@ fn a_secret_that_only_builds_use_is_not_stored() {
         assert_eq!(stack.contents.len(), stored);
     }
 }
+
+#[test]
+fn a_build_needs_a_session_only_for_keys_that_take_effect() {
+    let build = |keys: &str| {
+        let file = format!("a: {{build: {{context: ., {keys}}}}}}}, secrets: {{t: {{environment: UNSET}}");
+        translated(&file).0.services.remove(0).build.unwrap()
+    };
+    let plain = "secrets: [{source: t, target: id}]";
+    assert_eq!(
+        build(plain).secrets["id"],
+        shoal_node_core_compose::BuildSecret::Variable("UNSET".into())
+    );
+    for keys in [
+        "[default, 'k: C:\\key']",
+        "[default, 'k=C:\\key']",
+        "{default: null, k: 'C:\\key'}",
+    ] {
+        let ssh = build(&format!("{plain}, ssh: {keys}")).ssh;
+        assert_eq!(
+            Vec::from_iter(ssh),
+            [("default".into(), None), ("k".into(), Some("C:\\key".into()))]
+        );
+    }
+    for (keys, expected) in [
+        (
+            "platforms: [linux/arm64], privileged: false, sbom: false, cache_from: [a]",
+            None,
+        ),
+        ("platforms: [linux/arm64, linux/amd64]", Some("platforms")),
+        ("privileged: true", Some("entitlements")),
+        ("no_cache_filter: a", Some("no_cache_filter")),
+        ("provenance: mode=max", Some("provenance")),
+    ] {
+        let (stack, _) = translated(&format!("a: {{build: {{context: ., {keys}}}}}"));
+        assert_eq!(
+            stack.services[0].build.as_ref().unwrap().session_key(),
+            expected,
+            "{keys}"
+        );
+    }
+}

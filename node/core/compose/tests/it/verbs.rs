@@ -58,15 +58,13 @@ fn a_named_service_needs_its_dependencies_and_its_group() {
 
 #[test]
 fn a_named_service_gets_the_build_of_its_image() {
-    let file = "a: {image: app, build: {context: .}}, b: {image: 'app:latest'}, c: {build: {context: .}}";
+    let file = "a: {image: app, build: {context: ., additional_contexts: {x: 'service:d'}}}, b: {image: 'app:latest'}, \
+        c: {build: {context: .}}, d: {build: {context: .}}";
     let (stack, _) = only(file, "b", &cluster());
-    let built = stack
-        .services
-        .iter()
-        .filter(|service| service.build.is_some() && selection::needs_build(&stack, service));
+    let built = selection::needed_builds(&stack).into_iter();
     assert_eq!(
-        built.map(|service| service.key.as_str()).collect::<Vec<_>>(),
-        ["a"]
+        Vec::from_iter(built.map(|service| service.key.as_str())),
+        ["a", "d"]
     );
 }
 

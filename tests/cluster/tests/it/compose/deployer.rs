@@ -190,7 +190,7 @@ fn builds_read_nothing_foreign(shop: &Client<'_>, foreign: &str) {
     assert!(text.contains(&format!("{foreign}: failed")), "{text}");
     for (build, reason) in [
         ("{network: host}", "admin role"),
-        ("{privileged: true}", "for admins"),
+        ("{privileged: true}", "only admins can build"),
     ] {
         shop.write(
             "compose.yaml",

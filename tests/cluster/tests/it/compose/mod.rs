@@ -1,5 +1,6 @@
 //! `shoal stack` with a real Compose.
 
+mod build_keys;
 mod builds;
 mod commands;
 mod data;

@@ -15,8 +15,8 @@ const NAME: &str = "info -f {{.Name}}";
 const STACK: &str = "services:
   web: {build: ., command: [sleep, '1000'], init: true}
 ";
-/// Only Compose builds with this key.
-const BY_COMPOSE: &str =
+/// This key needs a BuildKit session.
+const WITH_SESSION: &str =
     "  job: {build: {context: ., additional_contexts: {more: .}}, command: [sleep, '1000'], init: true}\n";
 const DEPLOY: &str = "stack deploy -c app/compose.yaml app";
 const SCRIPT: &str = "trap 'exit 7' INT; echo ready; while :; do sleep 0.2; done";
@@ -93,7 +93,7 @@ fn assert_a_cut_is_reported(servers: &Servers, line: &str) {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_command_logs_in_once_and_reports_a_cut() {
     let servers = &Servers::new(1);
-    prepare(servers, "", &[STACK, BY_COMPOSE].concat());
+    prepare(servers, "", &[STACK, WITH_SESSION].concat());
     for line in [
         DEPLOY,
         "status",
