@@ -38,7 +38,7 @@ pub struct EndpointEntry {
     /// It would be live, but its node is out of service. It gets requests only while its service has no better task.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub fallback: bool,
-    /// It may call other services, but its node's daemon is away: its lookups may wait, and its routes age.
+    /// It may call other services, but its node's daemon is away: its names and routes age.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub unattended: bool,
     /// Its container is starting and not healthy yet: the task's own names resolve, those of its service leave it out.
@@ -52,6 +52,12 @@ pub struct EndpointEntry {
 pub struct ServiceEntry {
     pub service: ServiceId,
     pub name: String,
+    /// The stack, whose tasks prefer this service's names to equal ones of others.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stack: String,
+    /// The host name in its specification, which its stack keeps while no task has it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub hostname: String,
     pub networks: Vec<NetworkId>,
     pub virtual_ips: Vec<VirtualIp>,
     /// Other names, by network.

@@ -6,6 +6,7 @@
 
 use crate::allocator::fixed;
 use crate::concern::{Topic, Touched};
+use crate::secret_versions::STACK_LABEL;
 use crate::task::{is_desired, is_lost, occupies};
 use crate::{mesh, port_options, target_ports};
 use shoal_node_core_host::task::addresses::has_fixed;
@@ -335,7 +336,10 @@ fn service_entry(
     let published = || target_ports::published(service).cloned().collect();
     let ports: Vec<PortConfig> = chosen.get(&service.id).cloned().unwrap_or_else(published);
     let named = |label: &str| port_options::named(&service.spec.labels, label, ports.iter());
+    let container = service.spec.task_template.container_spec.as_ref();
     Some(NetworkEntry::Service(ServiceEntry {
+        stack: service.spec.labels.get(STACK_LABEL).cloned().unwrap_or_default(),
+        hostname: container.map(|spec| spec.hostname.clone()).unwrap_or_default(),
         local_first: named(port_options::LOCAL_FIRST),
         proxied: named(port_options::PROXY_PROTOCOL),
         service: service.id.clone(),

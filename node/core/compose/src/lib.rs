@@ -22,6 +22,7 @@ pub mod images;
 pub mod inputs;
 pub mod jobs;
 mod loopback;
+mod name_clashes;
 mod names;
 pub mod namesake;
 pub mod one_off;

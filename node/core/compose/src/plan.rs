@@ -149,6 +149,7 @@ fn make<'a>(
     plan.findings.refusals.extend(refusals);
     for found in [
         crate::routes::check(stack, &plan, cluster),
+        crate::name_clashes::check(stack, &plan, cluster),
         crate::subnets::check(stack, &plan, cluster, tasks),
         selection::check(stack, &plan, cluster),
     ] {

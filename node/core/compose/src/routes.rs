@@ -18,7 +18,10 @@ pub(crate) fn check(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> Findin
 }
 
 /// All services' specs by their names, as the plan leaves them.
-fn specs_after<'a>(plan: &'a Plan<'_>, cluster: &'a Cluster) -> BTreeMap<&'a String, &'a ServiceSpec> {
+pub(crate) fn specs_after<'a>(
+    plan: &'a Plan<'_>,
+    cluster: &'a Cluster,
+) -> BTreeMap<&'a String, &'a ServiceSpec> {
     let kept = cluster
         .services
         .iter()

@@ -153,12 +153,14 @@ impl Endpoint {
     }
 
     /// The container's entry in the network's DNS zone.
-    pub fn entry(&self, container_name: &str) -> dns::Entry {
+    pub fn entry(&self, container_name: &str, scope: Option<&str>) -> dns::Entry {
+        let names = self.dns_names.iter();
+        let scoped = names.clone().filter_map(|name| Some(dns::scoped(scope?, name)));
         dns::Entry {
             // The cluster supplies the names on its networks.
             names: match self.driver {
                 Driver::Overlay => Vec::new(),
-                _ => self.dns_names.clone(),
+                _ => names.cloned().chain(scoped).collect(),
             },
             addresses: self.addresses(),
             reverse: Some(container_name.to_owned()),

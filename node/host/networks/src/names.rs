@@ -5,6 +5,7 @@ use crate::endpoint::Endpoint;
 use crate::request::EndpointRequest;
 use crate::table::NetworkTable;
 use parking_lot::{Mutex, RwLock};
+use shoal_api_types::event::STACK;
 use shoal_api_types::labels::OWN_NAME;
 use shoal_node_core_network::dns::{self, Answer, Link, OwnNames, View, Zone};
 use shoal_node_core_network::resolvconf::{self, Overrides, Server};
@@ -22,6 +23,9 @@ const HOST_FILE_TTL: Duration = Duration::from_secs(2);
 const COUNTERS: usize = 64;
 /// The DNS header, whose id differs between queries.
 const HEAD_BYTES: usize = 12;
+const COMPOSE_PROJECT: &str = "com.docker.compose.project";
+/// Set on every container of Compose. The project's label is also inherited from images that Compose has built.
+const COMPOSE_ONE_OFF: &str = "com.docker.compose.oneoff";
 pub const HOST_FILE: &str = "/etc/resolv.conf";
 
 pub(crate) struct ResolverView {
@@ -65,6 +69,7 @@ struct Zones {
     zones: Vec<SharedZone>,
     links: Vec<Link>,
     own: Vec<OwnNames>,
+    scope: Option<String>,
     forwards: bool,
 }
 
@@ -88,6 +93,7 @@ impl Names for ResolverView {
             zones: &zones,
             links: &seen.links,
             own: &seen.own,
+            scope: seen.scope.as_deref(),
             forwards: seen.forwards,
         };
         dns::answer(message, &view, self.rotation.next(message), over_tcp)
@@ -144,6 +150,16 @@ fn links_on<'c>(
         .map(|link| split_link(link))
 }
 
+/// The stack or Compose project whose names the container prefers.
+fn scope(container: EndpointRequest<'_>) -> Option<&str> {
+    let labels = &container.config.labels;
+    let scope = match container.of_task {
+        true => labels.get(STACK),
+        false => labels.get(COMPOSE_ONE_OFF).and(labels.get(COMPOSE_PROJECT)),
+    };
+    scope.map(String::as_str).filter(|scope| !scope.is_empty())
+}
+
 /// On other networks than overlays a container's aliases resolve to it anyway.
 fn own_names(container: EndpointRequest<'_>, endpoint: &Endpoint, zone: usize) -> Option<OwnNames> {
     let service = container.config.labels.get(OWN_NAME);
@@ -191,8 +207,10 @@ impl NetworkTable {
             let Some(zone) = self.zone(&endpoint.network_id) else {
                 continue;
             };
-            zone.write()
-                .put(container.id, vec![endpoint.entry(container.name)]);
+            zone.write().put(
+                container.id,
+                vec![endpoint.entry(container.name, scope(container))],
+            );
             links.extend(links_on(container, endpoint).map(|(name, alias)| Link {
                 zone: zones.len(),
                 alias: alias.to_owned(),
@@ -207,6 +225,7 @@ impl NetworkTable {
             zones,
             links,
             own,
+            scope: scope(container).map(str::to_owned),
             // Custom servers may be on an internal network; they are queried from inside the container.
             forwards: endpoints.iter().any(|e| !e.internal) || !container.host.dns.is_empty(),
         };

@@ -4,6 +4,7 @@ mod differences;
 mod first_run;
 mod history;
 mod inputs;
+mod name_clashes;
 mod namesake;
 mod networks;
 mod placement;

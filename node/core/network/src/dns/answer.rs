@@ -2,8 +2,12 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::Zone;
+use serde::{Deserialize, Serialize};
+
 use super::message::{KIND_A, KIND_AAAA, KIND_ANY, KIND_PTR, Query, RCODE_SERVER_FAILURE, failure};
+use super::{Zone, scoped};
+
+const RCODE_NO_SUCH_NAME: u8 = 3;
 
 /// What one container can see.
 #[derive(Clone, Copy, Debug)]
@@ -12,12 +16,14 @@ pub struct View<'a> {
     pub zones: &'a [&'a Zone],
     pub links: &'a [Link],
     pub own: &'a [OwnNames],
+    /// Its stack or Compose project, whose names hide equal ones of others on all networks.
+    pub scope: Option<&'a str>,
     /// Whether it has a way to the outside at all.
     pub forwards: bool,
 }
 
 /// A name that only one container knows (`--link`), for another name on one of its networks.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     /// Index into [`View::zones`].
     pub zone: usize,
@@ -27,7 +33,7 @@ pub struct Link {
 }
 
 /// Names of a task's service that resolve as under Compose: to the task itself, healthy or not, and then to the other replicas.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnNames {
     /// Index into [`View::zones`].
     pub zone: usize,
@@ -39,13 +45,13 @@ pub struct OwnNames {
 }
 
 impl OwnNames {
-    fn find(&self, zone: &Zone, name: &str) -> Option<Vec<IpAddr>> {
+    fn find(&self, zone: &Zone, scope: Option<&str>, name: &str) -> Option<Vec<IpAddr>> {
         let short = zone.short(name);
         let name = self
             .names
             .iter()
             .find(|own| *own == name || Some(own.as_str()) == short)?;
-        let mut others = zone.find(&format!("tasks.{name}")).unwrap_or_default();
+        let mut others = find(zone, scope, &format!("tasks.{name}")).unwrap_or_default();
         others.retain(|other| {
             let is_same_replica = zone
                 .find_name(*other)
@@ -83,8 +89,8 @@ pub fn answer(message: &[u8], view: &View<'_>, turn: usize, over_tcp: bool) -> A
         {
             return Answer::Reply(query.reply_name(name, over_tcp));
         }
-        if let Some(found) = look_up(&query, view, turn) {
-            return Answer::Reply(query.reply(0, &found, over_tcp));
+        if let Some((rcode, found)) = look_up(&query, view, turn) {
+            return Answer::Reply(query.reply(rcode, &found, over_tcp));
         }
     }
     if view.forwards {
@@ -94,26 +100,46 @@ pub fn answer(message: &[u8], view: &View<'_>, turn: usize, over_tcp: bool) -> A
     }
 }
 
-/// `None` when nobody is called so. A name that has no address of the kind that was asked for has none: asking outside
-/// would find another's.
-fn look_up(query: &Query<'_>, view: &View<'_>, turn: usize) -> Option<Vec<IpAddr>> {
+/// Returns the response code and the addresses, or `None` for an unknown name. A name that has no address of the queried
+/// kind has none: a search among other stacks, or outside, would find another's.
+fn look_up(query: &Query<'_>, view: &View<'_>, turn: usize) -> Option<(u8, Vec<IpAddr>)> {
+    let mut links = view.links.iter();
+    // A link is the user's explicit choice.
+    let is_link = links.any(|link| link.alias.eq_ignore_ascii_case(&query.name));
+    let scope = view.scope.filter(|_| !is_link);
+    let in_scope = scope.and_then(|scope| search(query, view, Some(scope), turn));
+    in_scope.or_else(|| search(query, view, None, turn))
+}
+
+fn find(zone: &Zone, scope: Option<&str>, name: &str) -> Option<Vec<IpAddr>> {
+    match scope {
+        Some(scope) => zone.find(&scoped(scope, name)),
+        None => zone.find(name),
+    }
+}
+
+/// Searches the networks in their order, for the names of one scope or for all names.
+fn search(query: &Query<'_>, view: &View<'_>, scope: Option<&str>, turn: usize) -> Option<(u8, Vec<IpAddr>)> {
     let links = view.links.iter();
     let links = links.filter(|link| link.alias.eq_ignore_ascii_case(&query.name));
     let linked = links.clone().map(|link| (link.zone, link.name.as_str()));
     // On its own network an alias hides a container of the same name.
     let unlinked = (0..view.zones.len()).filter(|zone| links.clone().all(|link| link.zone != *zone));
-    let mut known = false;
+    let mut rcode = None;
     for (zone, name) in linked.chain(unlinked.map(|zone| (zone, query.name.as_str()))) {
         let own = view.own.iter().find(|own| own.zone == zone);
         let Some(zone) = view.zones.get(zone) else {
             continue;
         };
-        let own = own.and_then(|own| own.find(zone, name));
+        let own = own.and_then(|own| own.find(zone, scope, name));
         let turn = if own.is_some() { 0 } else { turn };
-        let Some(all) = own.or_else(|| zone.find(name)) else {
+        let Some(all) = own.or_else(|| find(zone, scope, name)) else {
             continue;
         };
-        known = true;
+        rcode = match all.is_empty() {
+            true => rcode.or(Some(RCODE_NO_SUCH_NAME)),
+            false => Some(0),
+        };
         let mut found: Vec<IpAddr> = all
             .into_iter()
             .filter(|address| match query.kind {
@@ -126,10 +152,10 @@ fn look_up(query: &Query<'_>, view: &View<'_>, turn: usize) -> Option<Vec<IpAddr
         if !found.is_empty() {
             let first = turn % found.len();
             found.rotate_left(first);
-            return Some(found);
+            return Some((0, found));
         }
     }
-    known.then(Vec::new)
+    rcode.map(|rcode| (rcode, Vec::new()))
 }
 
 /// The address in a name of `in-addr.arpa` or `ip6.arpa`.
@@ -195,6 +221,7 @@ mod tests {
             zones,
             links: &links,
             own: &[],
+            scope: None,
             forwards: true,
         };
         let question = query(name, kind);
@@ -241,14 +268,53 @@ mod tests {
                 zones: &[zone],
                 links: &[],
                 own: &own,
+                scope: None,
                 forwards: true,
             };
-            look_up(&Query::parse(&query(name, KIND_A)).unwrap(), &view, 1)
+            look_up(&Query::parse(&query(name, KIND_A)).unwrap(), &view, 1).map(|found| found.1)
         };
         assert_eq!(find(&zone, "web"), Some(vec![ip("10.0.0.5")]));
         zone.give("tasks.web", vec![ip("10.0.0.3"), ip("10.0.0.4"), ip("10.0.0.5")]);
         zone.give_reverse(ip("10.0.0.3"), Some(&"web.1.old".into()));
         assert_eq!(find(&zone, "web.lan"), Some(vec![ip("10.0.0.5"), ip("10.0.0.4")]));
+    }
+
+    #[test]
+    fn names_of_the_own_stack_hide_those_of_others() {
+        let (mut shared, mut private) = (Zone::new("shared"), Zone::new("shop_default"));
+        let [blog, blog6, shop, task] = ["10.0.0.2", "fd00::2", "10.1.0.2", "10.0.0.5"].map(ip);
+        for name in ["redis", "tasks.redis", "tasks.web", "auth"] {
+            shared.give(name, vec![blog, blog6]);
+            shared.give(&scoped("blog", name), vec![blog, blog6]);
+        }
+        private.give("redis", vec![shop]);
+        private.give(&scoped("Shop", "redis"), vec![shop]);
+        private.give(&scoped("Shop", "tasks.redis"), Vec::new());
+        let own = [OwnNames {
+            zone: 0,
+            names: vec!["web".into()],
+            addresses: vec![task],
+            replica: "shop_web.1.".into(),
+        }];
+        let view = View {
+            zones: &[&shared, &private],
+            links: &[],
+            own: &own,
+            scope: Some("Shop"),
+            forwards: true,
+        };
+        for (name, kind, rcode, addresses) in [
+            ("redis", KIND_A, 0, vec![shop]),
+            ("redis.shop_default", KIND_A, 0, vec![shop]),
+            ("redis", KIND_AAAA, 0, vec![]),
+            ("tasks.redis", KIND_A, RCODE_NO_SUCH_NAME, vec![]),
+            ("web", KIND_A, 0, vec![task]),
+            ("redis.shared", KIND_A, 0, vec![blog]),
+            ("auth", KIND_A, 0, vec![blog]),
+        ] {
+            let found = look_up(&Query::parse(&query(name, kind)).unwrap(), &view, 0);
+            assert_eq!(found, Some((rcode, addresses)), "{name}");
+        }
     }
 
     #[test]
@@ -276,7 +342,7 @@ mod tests {
         assert_eq!(ask(&zone, "api.lan", KIND_A, 0), Some((0, vec![8])));
         zone.give("api", vec![ip("10.0.0.7")]);
         assert_eq!(ask(&zone, "api", KIND_A, 0), Some((0, vec![7])));
-        zone.give("api", Vec::new());
+        zone.withdraw("api");
         assert_eq!(ask(&zone, "api", KIND_A, 0), None);
         zone.give_all(Default::default());
         assert_eq!(ask(&zone, "web", KIND_A, 0), Some((0, vec![2, 3])));
@@ -289,6 +355,7 @@ mod tests {
             zones: &[&zone],
             links: &[],
             own: &[],
+            scope: None,
             forwards: false,
         };
         for (name, label) in [

@@ -13,7 +13,7 @@ mod zone;
 
 pub use answer::{Answer, Link, OwnNames, View, answer};
 pub use message::{Malformed, Query, RCODE_FORMAT, RCODE_REFUSED, RCODE_SERVER_FAILURE, failure};
-pub use zone::{Entry, Zone};
+pub use zone::{Entry, Zone, scoped};
 
 /// Where containers find their resolver.
 pub const ADDRESS: std::net::Ipv4Addr = std::net::Ipv4Addr::new(127, 0, 0, 11);

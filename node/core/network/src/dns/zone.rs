@@ -1,11 +1,17 @@
 //! The names on one network. A container puts its names in and takes them out again, by its id; the cluster gives names of
 //! its own, one by one.
 
+use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::net::IpAddr;
 
+/// The key under which a zone has `name` for the containers of one stack or Compose project, their *scope*.
+pub fn scoped(scope: &str, name: &str) -> String {
+    format!("{scope} {name}").to_lowercase()
+}
+
 /// Some names of the same addresses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     pub names: Vec<String>,
     pub addresses: Vec<IpAddr>,
@@ -13,7 +19,7 @@ pub struct Entry {
     pub reverse: Option<String>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Zone {
     /// Of the network; `name.network` is looked up as `name`.
     network: String,
@@ -25,6 +31,7 @@ pub struct Zone {
     given: HashMap<String, Vec<IpAddr>>,
     /// The cluster's names for reverse lookups, with the network's name appended.
     given_reverse: HashMap<IpAddr, String>,
+    changes: u64,
 }
 
 impl Zone {
@@ -33,6 +40,11 @@ impl Zone {
             network: network.to_ascii_lowercase(),
             ..Zone::default()
         }
+    }
+
+    /// Counts the writes. While it is unchanged, so is the zone.
+    pub fn changes(&self) -> u64 {
+        self.changes
     }
 
     /// Replaces whatever this owner had.
@@ -59,6 +71,7 @@ impl Zone {
     }
 
     pub fn remove(&mut self, owner: &str) {
+        self.changes += 1;
         for entry in self.owners.remove(owner).unwrap_or_default() {
             for name in entry.names {
                 let name = name.to_ascii_lowercase();
@@ -79,19 +92,25 @@ impl Zone {
 
     /// Replaces everything that the cluster has here.
     pub fn give_all(&mut self, names: HashMap<String, Vec<IpAddr>>) {
+        self.changes += 1;
         self.given = names;
     }
 
-    /// Replaces where one of the cluster's names leads; without addresses there is no such name.
+    /// Replaces where one of the cluster's names leads. It exists even without addresses.
     pub fn give(&mut self, name: &str, addresses: Vec<IpAddr>) {
-        match addresses.is_empty() {
-            true => drop(self.given.remove(name)),
-            false => drop(self.given.insert(name.to_owned(), addresses)),
-        }
+        self.changes += 1;
+        self.given.insert(name.to_owned(), addresses);
+    }
+
+    /// Removes one of the cluster's names.
+    pub fn withdraw(&mut self, name: &str) {
+        self.changes += 1;
+        self.given.remove(name);
     }
 
     /// Replaces all of the cluster's names for reverse lookups.
     pub fn give_all_reverse<'n>(&mut self, names: impl IntoIterator<Item = (&'n IpAddr, &'n String)>) {
+        self.changes += 1;
         self.given_reverse.clear();
         for (address, name) in names {
             self.give_reverse(*address, Some(name));
@@ -100,6 +119,7 @@ impl Zone {
 
     /// Sets or removes the cluster's name of one address.
     pub fn give_reverse(&mut self, address: IpAddr, name: Option<&String>) {
+        self.changes += 1;
         match name {
             Some(name) => self
                 .given_reverse

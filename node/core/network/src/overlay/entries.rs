@@ -2,8 +2,10 @@
 
 use super::balance::{Target, Vip};
 use super::known::Known;
+use super::names::Claim;
 use super::plan::OverlayPlan;
 use super::preference::{Preference, is_running};
+use crate::dns::scoped;
 use crate::netplan::Protocol;
 use shoal_raft_objects::network_entry::{EndpointEntry, ServiceEntry};
 use shoal_raft_objects::{NetworkId, NodeId, TaskId};
@@ -26,7 +28,7 @@ pub(super) struct Entries {
     pub relayed: BTreeMap<Vip, BTreeSet<Target>>,
     /// Where ports of SCTP lead.
     pub associations: BTreeMap<Target, ()>,
-    pub names: BTreeMap<(String, String, IpAddr), ()>,
+    pub names: BTreeMap<(String, String, Claim), ()>,
     pub reverse: BTreeMap<(String, IpAddr), String>,
 }
 
@@ -49,6 +51,9 @@ impl Entries {
             entries.ports(frame, preference, service, tasks);
         }
         entries.names(preference, service, tasks);
+        if let Some(service) = service.filter(|service| !service.stack.is_empty()) {
+            entries.scope_names(service, tasks);
+        }
         entries.reverse(frame, service, tasks);
         entries
     }
@@ -246,7 +251,7 @@ impl Entries {
             let name = name.to_lowercase();
             let keys = addresses
                 .iter()
-                .map(|address| ((network.to_string(), name.clone(), *address), ()));
+                .map(|address| ((network.to_string(), name.clone(), Claim::Address(*address)), ()));
             self.names.extend(keys);
         };
         let both = |four: Ipv4Addr, six: Option<(Ipv6Addr, u8)>| -> Vec<IpAddr> {
@@ -315,6 +320,39 @@ impl Entries {
             for name in std::iter::once(&service.name).chain(&attachment.aliases) {
                 add(&attachment.network, name, addresses);
             }
+        }
+    }
+
+    /// Repeats the service's names in the scope of its stack. There they also exist without a task, so that they never
+    /// resolve to another stack's service.
+    fn scope_names(&mut self, service: &ServiceEntry, tasks: &[&EndpointEntry]) {
+        let unique: BTreeSet<String> = tasks
+            .iter()
+            .flat_map(|task| [task.name.as_str(), task.container.get(..12).unwrap_or_default()])
+            .map(str::to_lowercase)
+            .collect();
+        let mut claims = Vec::from_iter(self.names.keys().filter(|key| !unique.contains(&key.1)).cloned());
+        // One with a dot may also exist outside the cluster.
+        let hostname = Some(&service.hostname).filter(|name| !name.is_empty() && !name.contains('.'));
+        for network in &service.networks {
+            let aliases = service.aliases.iter().filter(|(id, _)| id == network);
+            let names = aliases.flat_map(|(_, aliases)| aliases).chain([&service.name]);
+            let names = names.flat_map(|name| [name.clone(), format!("tasks.{name}")]);
+            let names = names.chain(hostname.cloned());
+            let reservation = Claim::Reservation(service.service.clone());
+            claims.extend(names.map(|name| (network.to_string(), name, reservation.clone())));
+        }
+        // A deployer's service lacks the alias `web` for `shop_web` on a shared network, which matters only to other stacks.
+        let full = service.name.to_lowercase();
+        let short = full.strip_prefix(&format!("{}_", service.stack.to_lowercase()));
+        for (network, name, claim) in claims {
+            let name = name.to_lowercase();
+            if let Some((short, prefix @ ("" | "tasks."))) = short.zip(name.strip_suffix(&full)) {
+                let short = scoped(&service.stack, &format!("{prefix}{short}"));
+                self.names.insert((network.clone(), short, claim.clone()), ());
+            }
+            self.names
+                .insert((network, scoped(&service.stack, &name), claim), ());
         }
     }
 }

@@ -115,6 +115,8 @@ fn service_of(n: u8, vip: bool, front: bool, local: bool, proxied: bool, ports: 
     NetworkEntry::Service(ServiceEntry {
         service: format!("s{n}").as_str().into(),
         name: format!("Web{n}"),
+        stack: ["shop", "shop", "blog", ""][usize::from(n) % 4].into(),
+        hostname: "host".into(),
         networks: vec!["mesh".into(), "ing".into()],
         virtual_ips: match vip {
             true => vec![VirtualIp {

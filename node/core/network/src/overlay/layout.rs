@@ -328,11 +328,11 @@ impl Layout {
         alone &= replace_in_map(plan, before.ports, after.ports, ports, |key| {
             changes.ports.insert(key);
         });
-        for (network, name, address) in before.names.keys().filter(|key| !after.names.contains_key(key)) {
+        for (network, name, claim) in before.names.keys().filter(|key| !after.names.contains_key(key)) {
             if let Some(names) = self.names.get_mut(network) {
                 if let Some(found) = names.get_mut(name) {
-                    found.addresses.remove(address);
-                    if found.addresses.is_empty() {
+                    found.remove(claim);
+                    if found.is_unclaimed() {
                         names.remove(name);
                     }
                 }
@@ -343,14 +343,14 @@ impl Layout {
             let changed = changes.names.entry(network.clone()).or_default();
             changed.insert(name.clone());
         }
-        for (network, name, address) in after.names.into_keys() {
-            let key = (network, name, address);
+        for (network, name, claim) in after.names.into_keys() {
+            let key = (network, name, claim);
             if before.names.contains_key(&key) {
                 continue;
             }
-            let (network, name, address) = key;
+            let (network, name, claim) = key;
             let names = self.names.entry(network.clone()).or_default();
-            alone &= names.entry(name.clone()).or_default().addresses.insert(address);
+            alone &= names.entry(name.clone()).or_default().add(claim);
             changes.names.entry(network).or_default().insert(name);
         }
         alone

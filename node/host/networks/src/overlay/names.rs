@@ -59,8 +59,10 @@ impl NetworkTable {
             };
             let mut zone = zone.write();
             for name in changed {
-                let addresses = names.get(name).map(|found| &found.addresses);
-                zone.give(name, addresses.into_iter().flatten().copied().collect());
+                match names.get(name) {
+                    Some(found) => zone.give(name, found.addresses.iter().copied().collect()),
+                    None => zone.withdraw(name),
+                }
             }
         }
     }

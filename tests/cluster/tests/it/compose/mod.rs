@@ -14,6 +14,7 @@ mod guard;
 mod history;
 mod https;
 mod migrations;
+mod names;
 mod networking;
 mod node_volumes;
 mod project_files;
