@@ -1,14 +1,17 @@
 // The page says what is wrong when a session, a node or the quorum is lost, and recovers by itself.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import { createServer } from "node:http";
 import { connect, createServer as createTcpServer } from "node:net";
 import { describe, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { button, findFlaws, go, heading, link, newTab, problem, see, setUp, signIn } from "./browser.mjs";
-import { api, cluster, eventually, shoal, startUi } from "./cluster.mjs";
+import { api, cluster, daemonPid, eventually, shoal, startUi } from "./cluster.mjs";
 
 const FAILED_REQUEST = /^Failed to load resource|^WebSocket connection/;
 const HEALTHY = "Everything is running as it should.";
+const UNKNOWN = "The current state is unknown.";
 
 async function isAudited(action) {
   const { Records } = await api("GET", "/shoal/audit?outcome=refused");
@@ -136,15 +139,41 @@ describe("failures", () => {
     await heading(page, "Your session has ended").waitFor();
   });
 
-  it("a restarted daemon ends the session, and shoal ui prints a new link", async (t) => {
-    const page = await newTab(t, { expected: FAILED_REQUEST });
-    const nextLink = startUi(3);
-    await page.goto(await nextLink());
+  it("the session outlives its daemon, and a reload meanwhile waits for it", async (t) => {
+    const page = await signIn(t, { node: 3, expected: FAILED_REQUEST });
+    const reloaded = await page.context().newPage();
+    await reloaded.goto(page.url());
+    await heading(reloaded, HEALTHY).waitFor();
+    // `shoal ui` learns of a session within a second.
+    await sleep(2000);
+    const pid = Number(daemonPid(3));
+    process.kill(pid);
+    await heading(page, UNKNOWN).waitFor();
+    await reloaded.reload();
+    await heading(reloaded, "Reconnecting").waitFor();
+    await eventually(() => !existsSync(`/proc/${pid}/exe`));
+    await cluster("start 3");
+    for (const tab of [page, reloaded]) await heading(tab, HEALTHY).waitFor();
+  });
+
+  it("nothing is green while the daemon is silent", async (t) => {
+    const page = await signIn(t, { node: 3, expected: FAILED_REQUEST });
     await heading(page, HEALTHY).waitFor();
-    await cluster("restart 3");
-    await heading(page, "Your session has ended").waitFor();
-    await page.goto(await nextLink());
+    const tone = (selector) =>
+      page
+        .locator(selector)
+        .first()
+        .evaluate((element) => getComputedStyle(element).getPropertyValue("--tone"));
+    const green = await tone("main .ok");
+    process.kill(Number(daemonPid(3)), "SIGSTOP");
+    try {
+      await heading(page, UNKNOWN).waitFor({ timeout: 15_000 });
+      assert.notEqual(await tone("main .ok"), green);
+    } finally {
+      process.kill(Number(daemonPid(3)), "SIGCONT");
+    }
     await heading(page, HEALTHY).waitFor();
+    assert.equal(await tone("main .ok"), green);
   });
 
   it("a killed node shows as down, its tasks move, and its own page says that it is stale", async (t) => {

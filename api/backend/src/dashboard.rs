@@ -6,7 +6,7 @@ use crate::stream::Duplex;
 use shoal_api_types::dashboard::{Link, LinkRequest};
 use std::pin::Pin;
 
-/// Serves the dashboard's HTTP on a connection until it ends.
+/// Serves an upgraded connection until it ends.
 pub type Tunnel = Box<dyn FnOnce(Box<dyn Duplex>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
 
 pub trait Dashboard: Send + Sync + 'static {
@@ -15,4 +15,7 @@ pub trait Dashboard: Send + Sync + 'static {
 
     /// Admits one connection of a browser, before the caller's own connection is upgraded to carry it.
     fn open_tunnel(&self, caller: &Caller) -> Result<Tunnel>;
+
+    /// Admits the connection on which `shoal ui` brings its sessions from another daemon, and keeps its copy of them current.
+    fn sync_sessions(&self, caller: &Caller) -> Result<Tunnel>;
 }

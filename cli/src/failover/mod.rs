@@ -9,4 +9,4 @@ mod select;
 
 pub use record::{reset, servers, set_enabled};
 pub use scope::Scope;
-pub use select::{connect, describe_cluster, learn};
+pub use select::{connect, describe_cluster, has_alternatives, learn, reaches_leader, reconnect};

@@ -1,6 +1,6 @@
-//! Tries a context's servers in turn, and saves the choice. A command then stays on that server.
+//! Tries a context's servers in turn, and saves the choice. A command then stays on that server, except for `shoal ui`.
 
-use super::record::{Record, Standing, is_disabled};
+use super::record::{Record, Standing, is_disabled, servers};
 use super::scope::Scope;
 use crate::settings;
 use anyhow::{Result, anyhow, bail, ensure};
@@ -75,6 +75,19 @@ pub async fn connect(client: &mut Client, name: &str, scope: Scope) -> Result<bo
     );
     *client = server.client;
     Ok(true)
+}
+
+/// Whether the context `name` knows several servers.
+pub fn has_alternatives(name: &str) -> bool {
+    let context = || settings::contexts().ok()?.get(name).ok()?;
+    name != Context::DEFAULT && context().is_some_and(|context| servers(&context).len() > 1)
+}
+
+/// Chooses a server again, for a command that runs for long and works on any manager.
+pub async fn reconnect(lost: &Client, name: &str) -> Result<Client> {
+    let mut client = lost.clone();
+    connect(&mut client, name, Scope::AnyManager).await?;
+    Ok(client)
 }
 
 /// Stores the managers in a context without connecting. `info` is from its endpoint.
@@ -195,7 +208,7 @@ async fn find(client: &mut Client, record: &Record, name: &str, scope: Scope) ->
     }
 }
 
-async fn reaches_leader(client: &Client) -> bool {
+pub async fn reaches_leader(client: &Client) -> bool {
     match timeout(LEADER_TIMEOUT, client.get::<Vec<Node>>(MANAGERS_PATH)).await {
         Ok(Ok(_)) => true,
         // The other managers would refuse this user too.

@@ -17,6 +17,7 @@ pub(super) fn routes() -> Routes {
     Routes::new()
         .route("/shoal/ui/links", post(create_link))
         .route("/shoal/ui/tunnel", post(open_tunnel))
+        .route("/shoal/ui/sessions", post(sync_sessions))
 }
 
 async fn create_link(
@@ -34,6 +35,12 @@ async fn open_tunnel(State(api): Api, mut request: Request) -> Answer {
     let takeover = Takeover::of(&mut request)?;
     let tunnel = dashboard(&api)?.open_tunnel(caller(takeover.origin())?)?;
     Ok(takeover.serve(move |connection| tunnel(Box::new(connection))))
+}
+
+async fn sync_sessions(State(api): Api, mut request: Request) -> Answer {
+    let takeover = Takeover::of(&mut request)?;
+    let serve = dashboard(&api)?.sync_sessions(caller(takeover.origin())?)?;
+    Ok(takeover.serve(move |connection| serve(Box::new(connection))))
 }
 
 fn dashboard(api: &Backends) -> Result<&dyn Dashboard> {

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! The page is a plain client: each request reaches the router with the identity of the user who created the link, so
-//! roles and the audit log apply without code here. Nothing is stored, and no task runs until a browser connects.
+//! roles and the audit log apply without code here. Nothing is stored, and no task runs until a client connects.
+//! `handover` lets `shoal ui` take its sessions to another daemon.
 //! The page's source is in `ui`, and its bundle in `dist`.
 
 mod address;
@@ -16,6 +17,7 @@ mod assets;
 mod connection;
 mod guard;
 mod gzip;
+mod handover;
 mod listener;
 mod login;
 mod preload;

@@ -96,7 +96,7 @@ pub(crate) fn session_ended() -> Refusal {
     )
 }
 
-fn audit(visitor: &Visitor, identity: &Identity, action: &str, status: StatusCode) {
+pub(crate) fn audit(visitor: &Visitor, identity: &Identity, action: &str, status: StatusCode) {
     if let Some(audit) = &visitor.server.config.audit {
         audit.record(AuditRecord {
             kind: "session".to_owned(),

@@ -1,7 +1,8 @@
-//! The state that all connections share, and the two operations that the API offers.
+//! The state that all connections share, and the operations that the API offers.
 
 use crate::address::{Entrance, PublicAddress, Site};
 use crate::connection::{self, Visitor};
+use crate::handover;
 use crate::listener::{self, Certificate};
 use crate::quota::Quota;
 use crate::sessions::{Lifetimes, Sessions};
@@ -63,6 +64,31 @@ impl Web {
     pub fn listen(&self, listener: TcpListener, certificate: Option<Certificate>) {
         shoal_node_spawn::spawn(listener::serve(self.0.clone(), listener, certificate));
     }
+
+    /// Admits a connection of `shoal ui`, which lasts at most until its user is removed.
+    fn admit(
+        &self,
+        caller: &Caller,
+        serve: fn(Box<dyn Duplex>, Visitor, Caller) -> BoxFuture<'static, ()>,
+    ) -> Result<Tunnel> {
+        refuse_session(caller)?;
+        let permit = self.0.tunnels.acquire(&caller.identity.user).ok_or_else(|| {
+            Error::unavailable("could not open a tunnel: too many dashboard connections; close some pages")
+        })?;
+        let visitor = Visitor {
+            server: self.0.clone(),
+            entrance: Entrance::tunnel_of(caller),
+            address: caller.identity.address.clone(),
+        };
+        let caller = caller.clone();
+        Ok(Box::new(move |io| {
+            Box::pin(async move {
+                let revoked = caller.revoked.clone();
+                revoked.run_until_cancelled(serve(io, visitor, caller)).await;
+                drop(permit);
+            })
+        }))
+    }
 }
 
 impl Dashboard for Web {
@@ -88,22 +114,13 @@ impl Dashboard for Web {
     }
 
     fn open_tunnel(&self, caller: &Caller) -> Result<Tunnel> {
-        refuse_session(caller)?;
-        let permit = self.0.tunnels.acquire(&caller.identity.user).ok_or_else(|| {
-            Error::unavailable("could not open a tunnel: too many dashboard connections; close some pages")
-        })?;
-        let visitor = Visitor {
-            server: self.0.clone(),
-            entrance: Entrance::tunnel_of(caller),
-            address: caller.identity.address.clone(),
-        };
-        let revoked = caller.revoked.clone();
-        Ok(Box::new(move |io| {
-            Box::pin(async move {
-                revoked.run_until_cancelled(connection::serve(io, visitor)).await;
-                drop(permit);
-            })
-        }))
+        self.admit(caller, |io, visitor, _| Box::pin(connection::serve(io, visitor)))
+    }
+
+    fn sync_sessions(&self, caller: &Caller) -> Result<Tunnel> {
+        self.admit(caller, |io, visitor, caller| {
+            Box::pin(handover::serve(io, visitor, caller))
+        })
     }
 }
 

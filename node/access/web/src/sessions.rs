@@ -2,12 +2,13 @@
 
 use crate::address::Entrance;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use shoal_api_backend::Caller;
 use shoal_api_types::access::{Identity, Via};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -59,13 +60,47 @@ struct Code {
     is_used: bool,
 }
 
+/// A session as another daemon can resume it. Times are seconds since the epoch, and 0 once it has ended.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Ticket {
+    /// Of the token, in hex.
+    hash: String,
+    ends: u64,
+    /// Its end unless it is used again.
+    idle_ends: u64,
+}
+
 pub(crate) struct Session {
     identity: Identity,
     entrance: Entrance,
-    last_used: Mutex<Instant>,
+    lifetimes: Lifetimes,
+    ends: Deadline,
+    idle_ends: Mutex<Deadline>,
     /// Cancelled by logout, expiry, eviction and the user's removal.
     pub ended: CancellationToken,
     pub sockets: Semaphore,
+}
+
+/// A time by both clocks: this daemon waits by the first, and other daemons understand the second.
+#[derive(Clone, Copy)]
+struct Deadline(Instant, SystemTime);
+
+impl Deadline {
+    fn after(time: Duration) -> Self {
+        Self(Instant::now() + time, SystemTime::now() + time)
+    }
+
+    /// `None` if that time has passed.
+    fn from_epoch(seconds: u64, limit: Duration) -> Option<Self> {
+        let left =
+            Duration::from_secs(seconds).checked_sub(SystemTime::now().duration_since(UNIX_EPOCH).ok()?)?;
+        Some(Self::after(left.min(limit)))
+    }
+
+    fn since_epoch(self) -> u64 {
+        self.1.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    }
 }
 
 impl Session {
@@ -81,12 +116,11 @@ impl Session {
     }
 
     pub fn mark_used(&self) {
-        *self.last_used.lock() = Instant::now();
+        *self.idle_ends.lock() = Deadline::after(self.lifetimes.idle);
     }
 
-    async fn expire(self: Arc<Self>, lifetimes: Lifetimes) {
-        let end = Instant::now() + lifetimes.session;
-        let deadline = || end.min(*self.last_used.lock() + lifetimes.idle);
+    async fn expire(self: Arc<Self>) {
+        let deadline = || self.ends.0.min(self.idle_ends.lock().0);
         let expiry = async {
             while deadline() > Instant::now() {
                 tokio::time::sleep_until(deadline()).await;
@@ -121,27 +155,83 @@ impl Sessions {
             is_used: false,
         };
         let is_spent = |code: &Code| code.is_used || code.expires <= Instant::now();
-        self.codes.lock().insert(user, code, is_spent).0
+        let (secret, hash) = new_secret();
+        self.codes.lock().insert(hash, user, code, is_spent);
+        secret
     }
 
     /// Trades a code for a session and its token.
     pub fn log_in(&self, code: &str, entrance: &Entrance) -> Result<(String, Arc<Session>), Denial> {
         let caller = self.redeem(code, entrance)?;
-        let user = caller.identity.user.clone();
+        let (token, hash) = new_secret();
+        let deadlines = [self.lifetimes.session, self.lifetimes.idle].map(Deadline::after);
+        let session = self.start(&mut self.sessions.lock(), hash, &caller, entrance, deadlines);
+        Ok((token, session))
+    }
+
+    /// The sessions of an entrance. Those that have ended are listed too, so that they end wherever else they were resumed.
+    pub fn tickets(&self, entrance: &Entrance) -> Vec<Ticket> {
+        let sessions = self.sessions.lock();
+        let own = sessions
+            .0
+            .iter()
+            .filter(|entry| entry.value.entrance == *entrance);
+        own.map(|Entry { hash, value, .. }| {
+            let [ends, idle_ends] = match value.ended.is_cancelled() {
+                true => [0, 0],
+                false => [value.ends, *value.idle_ends.lock()].map(Deadline::since_epoch),
+            };
+            Ticket {
+                hash: hex::encode(hash),
+                ends,
+                // In whole minutes, so that the list of an open page changes rarely.
+                idle_ends: idle_ends - idle_ends % 60,
+            }
+        })
+        .collect()
+    }
+
+    /// Starts the ticket's session as `caller`, unless it has ended or is known here.
+    pub fn resume(&self, ticket: &Ticket, caller: &Caller, entrance: &Entrance) -> Option<Arc<Session>> {
+        let hash: Hash = hex::decode(&ticket.hash).ok()?.try_into().ok()?;
+        let mut sessions = self.sessions.lock();
+        if let Some(known) = sessions.find(&hash) {
+            if ticket.ends == 0 && known.entrance == *entrance {
+                known.ended.cancel();
+            }
+            return None;
+        }
+        let deadlines = [
+            Deadline::from_epoch(ticket.ends, self.lifetimes.session)?,
+            Deadline::from_epoch(ticket.idle_ends, self.lifetimes.idle)?,
+        ];
+        Some(self.start(&mut sessions, hash, caller, entrance, deadlines))
+    }
+
+    fn start(
+        &self,
+        sessions: &mut Secrets<Arc<Session>>,
+        hash: Hash,
+        caller: &Caller,
+        entrance: &Entrance,
+        [ends, idle_ends]: [Deadline; 2],
+    ) -> Arc<Session> {
         let session = Arc::new(Session {
-            identity: caller.identity,
+            identity: caller.identity.clone(),
             entrance: entrance.clone(),
-            last_used: Mutex::new(Instant::now()),
+            lifetimes: self.lifetimes,
+            ends,
+            idle_ends: Mutex::new(idle_ends),
             ended: caller.revoked.child_token(),
             sockets: Semaphore::new(SOCKETS_PER_SESSION_MAX),
         });
         let is_spent = |session: &Arc<Session>| session.ended.is_cancelled();
-        let (token, evicted) = self.sessions.lock().insert(user, session.clone(), is_spent);
-        if let Some(evicted) = evicted {
+        if let Some(evicted) = sessions.insert(hash, caller.identity.user.clone(), session.clone(), is_spent)
+        {
             evicted.ended.cancel();
         }
-        shoal_node_spawn::spawn(session.clone().expire(self.lifetimes));
-        Ok((token, session))
+        shoal_node_spawn::spawn(session.clone().expire());
+        session
     }
 
     fn redeem(&self, code: &str, entrance: &Entrance) -> Result<Caller, Denial> {
@@ -176,18 +266,26 @@ impl Sessions {
     }
 }
 
+type Hash = [u8; 32];
+
+fn new_secret() -> (String, Hash) {
+    let secret = hex::encode(rand::random::<[u8; 20]>());
+    let hash = Sha256::digest(&secret).into();
+    (secret, hash)
+}
+
 /// Values by the hash of a random secret, oldest first. The time that a comparison of hashes takes reveals no secret.
 struct Secrets<T>(VecDeque<Entry<T>>);
 
 struct Entry<T> {
-    hash: [u8; 32],
+    hash: Hash,
     user: String,
     value: T,
 }
 
 impl<T> Secrets<T> {
-    /// Returns the new secret, and the value that made room for it: a spent one if there is any, else the oldest.
-    fn insert(&mut self, user: String, value: T, is_spent: impl Fn(&T) -> bool) -> (String, Option<T>) {
+    /// Returns the value that made room for the new one: a spent one if there is any, else the oldest.
+    fn insert(&mut self, hash: Hash, user: String, value: T, is_spent: impl Fn(&T) -> bool) -> Option<T> {
         let mut candidates: Vec<usize> = (0..self.0.len()).filter(|&i| self.0[i].user == user).collect();
         if candidates.len() < PER_USER_MAX {
             let is_full = self.0.len() >= TOTAL_MAX;
@@ -195,15 +293,16 @@ impl<T> Secrets<T> {
         }
         let spent = candidates.iter().find(|&&i| is_spent(&self.0[i].value));
         let evicted = spent.or(candidates.first()).and_then(|&i| self.0.remove(i));
-        let secret = hex::encode(rand::random::<[u8; 20]>());
-        let hash = Sha256::digest(&secret).into();
         self.0.push_back(Entry { hash, user, value });
-        (secret, evicted.map(|entry| entry.value))
+        evicted.map(|entry| entry.value)
     }
 
     fn get(&mut self, secret: &str) -> Option<&mut T> {
-        let hash: [u8; 32] = Sha256::digest(secret).into();
-        let entry = self.0.iter_mut().find(|entry| entry.hash == hash)?;
+        self.find(&Sha256::digest(secret).into())
+    }
+
+    fn find(&mut self, hash: &Hash) -> Option<&mut T> {
+        let entry = self.0.iter_mut().find(|entry| entry.hash == *hash)?;
         Some(&mut entry.value)
     }
 }
@@ -215,7 +314,8 @@ mod tests {
     #[test]
     fn a_user_evicts_only_own_entries_until_the_table_is_full() {
         let mut secrets = Secrets(VecDeque::new());
-        let mut insert = |user: String, value: usize| secrets.insert(user, value, |value| *value == 7).1;
+        let mut insert =
+            |user: String, value: usize| secrets.insert(new_secret().1, user, value, |value| *value == 7);
         assert_eq!(insert("other".into(), 1000), None);
         let evicted = (0..PER_USER_MAX + 2).filter_map(|n| insert("ann".into(), n));
         assert_eq!(evicted.collect::<Vec<_>>(), [7, 0]);

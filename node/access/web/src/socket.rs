@@ -38,7 +38,8 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const READ_BUFFER_BYTES: usize = 8 << 10;
 const QUEUE_LENGTH: usize = 16;
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
-const PING_INTERVAL: Duration = Duration::from_secs(15);
+/// The page marks its figures as stale when it misses two.
+const PING_INTERVAL: Duration = Duration::from_secs(3);
 /// A browser that neither reads nor responds to pings for this long is gone.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -2,5 +2,6 @@
 
 mod fixture;
 mod guards;
+mod handover;
 mod login;
 mod streams;

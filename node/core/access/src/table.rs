@@ -396,6 +396,8 @@ pub static RULES: &[Rule] = &[
         .doc("", "creates a one-time link to [the dashboard](../reference/dashboard.md#api); returns `Code` and `URL`"),
     post("/shoal/ui/tunnel", "dashboard", "connect", Viewer).unaudited()
         .doc("", "upgrades the connection to carry a browser's requests to the dashboard"),
+    post("/shoal/ui/sessions", "dashboard", "sync-sessions", Viewer).unaudited()
+        .doc("", "upgrades the connection, on which `shoal ui` keeps its [sessions](../reference/dashboard.md#links-and-sessions) for the next daemon"),
 ];
 
 const fn call(method: Text, pattern: Text, kind: Text, action: Text, role: Role) -> Rule {

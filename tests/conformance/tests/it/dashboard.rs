@@ -1,9 +1,10 @@
 //! `shoal ui` and `--dashboard-addr` on a real daemon. `node/access/web` tests the login, and `tests/dashboard` the page.
 
 use serde_json::{Value, json};
-use shoal_tests_harness::{Host, World, binary, run, run_ok};
+use shoal_tests_harness::{Host, World, binary, eventually, run, run_ok};
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
 
 fn shoal(host: &Host, args: &[&str]) -> Command {
     let mut command = host.command(binary("shoal"));
@@ -137,12 +138,18 @@ fn shoal_ui_serves_the_page_and_outlives_the_daemon() {
     let without_address = run(&mut shoal(&host, &["ui", "--link"]));
     assert!(String::from_utf8_lossy(&without_address.stderr).contains("--dashboard-addr"));
 
+    // `shoal ui` learns of a session within a second.
+    std::thread::sleep(Duration::from_secs(2));
     host.stop();
-    assert_eq!(tab.request(&host, "api/info", &[]).0, 502);
+    let (status, error) = tab.request(&host, "api/info", &[]);
+    assert!(status == 502 && error["message"].is_string(), "{status} {error}");
+    let reloaded = run_ok(host.command("curl").args(["-sS", "--noproxy", "*", &tab.base]));
+    assert!(reloaded.contains("<h1>Reconnecting</h1>"), "{reloaded}");
     host.start();
-    let new_tab = Tab::open(&host, &ui.next_link(), &[]);
-    assert_eq!(tab.request(&host, "api/info", &[]).0, 401);
-    assert_eq!(new_tab.request(&host, "api/info", &[]).0, 200);
+    let status = eventually("shoal ui reconnects", Duration::from_secs(60), || {
+        Some(tab.request(&host, "api/info", &[]).0).filter(|status| *status != 502)
+    });
+    assert_eq!(status, 200);
 }
 
 #[test]

@@ -21,7 +21,7 @@ const WITH_SESSION: &str =
 const DEPLOY: &str = "stack deploy -c app/compose.yaml app";
 const SCRIPT: &str = "trap 'exit 7' INT; echo ready; while :; do sleep 0.2; done";
 /// As on a provider's network, where a server that is off sends nothing back.
-const POWER_OFF: &str = "ip rule add blackhole priority 1";
+pub(super) const POWER_OFF: &str = "ip rule add blackhole priority 1";
 
 /// A cluster of one server, and a project. The daemon's start script begins with `prelude`.
 fn prepare(servers: &Servers, prelude: &str, stack: &str) {

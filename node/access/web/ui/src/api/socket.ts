@@ -1,12 +1,19 @@
 // All streams share one WebSocket, since a browser opens only six connections to a host. It connects on demand; when
 // it is lost every stream ends with an error, and each stream's owner decides when to try again.
+import { signal } from "@preact/signals";
+import { serverTime } from "../state/clock";
 import { endSession, token } from "../state/session";
 import { ApiError } from "./http";
 
 const SESSION_ENDED = 4401;
-/** The server pings every 15 s. */
+/** The server pings every 3 s. */
+const STALE_AFTER_MS = 7000;
+/** Until then the streams are kept, so that a terminal survives a short interruption. */
 const SILENCE_TIMEOUT_MS = 40_000;
 const INPUT_CHUNK_BYTES = 16 * 1024;
+
+/** The time of the server's last message, while the next one is overdue. A server without power closes no connection. */
+export const silentSince = signal<number | undefined>(undefined);
 
 export interface StreamRequest {
   Method: string;
@@ -48,6 +55,7 @@ class Connection {
     };
     this.socket.onmessage = ({ data }) => {
       this.resetWatchdog();
+      silentSince.value = undefined;
       if (typeof data === "string") this.receiveControl(JSON.parse(data));
       else this.receiveData(data);
     };
@@ -104,7 +112,11 @@ class Connection {
 
   private resetWatchdog() {
     clearTimeout(this.watchdog);
-    this.watchdog = window.setTimeout(() => this.fail(), SILENCE_TIMEOUT_MS);
+    const heardAt = serverTime();
+    this.watchdog = window.setTimeout(() => {
+      silentSince.value ??= heardAt;
+      this.watchdog = window.setTimeout(() => this.fail(), SILENCE_TIMEOUT_MS - STALE_AFTER_MS);
+    }, STALE_AFTER_MS);
   }
 
   private fail() {

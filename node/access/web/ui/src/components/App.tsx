@@ -6,7 +6,7 @@ import type { Identity } from "../api/types";
 import { href, sectionOf } from "../model/routes";
 import { Overview } from "../screens/Overview";
 import { SignedOut } from "../screens/SignedOut";
-import { info, offlineSince } from "../state/cluster";
+import { info, isStale, offlineSince } from "../state/cluster";
 import { dialog, dismiss, notices, notify, openDialog } from "../state/overlays";
 import { problems } from "../state/problems";
 import { route } from "../state/router";
@@ -150,7 +150,7 @@ function Shell({ identity }: { identity: Identity }) {
     return () => removeEventListener("keydown", listener);
   }, []);
   return (
-    <div class="shell">
+    <div class={isStale.value ? "shell stale" : "shell"}>
       <Sidebar identity={identity} />
       <Main />
       <Overlays />

@@ -14,7 +14,7 @@ import { type Health, healthOf, sum } from "../model/health";
 import { latest, type Metric, span, total } from "../model/history";
 import { href, to } from "../model/routes";
 import type { ServiceView } from "../model/services";
-import { cluster, inSwarm, quorumLost, settled } from "../state/cluster";
+import { cluster, inSwarm, isStale, quorumLost, settled } from "../state/cluster";
 import { problemReport, problems } from "../state/problems";
 import { useRecentHistory } from "../state/query";
 import { NodeTiles } from "./Nodes";
@@ -24,10 +24,11 @@ const NODES_SHOWN = 12;
 const UNCHECKED_SHOWN = 3;
 
 const isKnown = () => settled.value && problemReport.value !== undefined;
-const isIncomplete = () => isUnavailable() || !!problemReport.value?.Unchecked.length;
+const isIncomplete = () => isStale.value || isUnavailable() || !!problemReport.value?.Unchecked.length;
 
 function headline(): Health {
   if (quorumLost.value) return { tone: "bad", label: "The cluster has no leader." };
+  if (isStale.value) return { tone: "warn", label: "The current state is unknown." };
   if (!isKnown()) return { tone: "busy", label: "Loading…" };
   if (problems.value.length === 0 && isIncomplete()) return { tone: "warn", label: "Part of the state is unknown." };
   return summarize(cluster.value, problems.value);
@@ -83,7 +84,7 @@ function Headline({ history }: { history?: History }) {
       <div>
         <h1 aria-live="polite">{label}</h1>
         <p class="muted">
-          {quorumLost.value
+          {isStale.value
             ? "The state below may be out of date or incomplete."
             : settled.value
               ? facts.join(" · ")

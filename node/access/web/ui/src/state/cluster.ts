@@ -3,7 +3,7 @@ import { computed, signal } from "@preact/signals";
 import { ApiError, get, missingNodes, request, withQuery } from "../api/http";
 import { jsonLines, parseExact } from "../api/json";
 import type { Preloaded } from "../api/login";
-import { backoffMs, connect, openStream } from "../api/socket";
+import { backoffMs, connect, openStream, silentSince } from "../api/socket";
 import type { ClusterStatus, Container, EngineEvent, Info, Service, SwarmNode, Task } from "../api/types";
 import { buildCluster, type Cluster } from "../model/cluster";
 import { TASK_LABEL } from "../model/containers";
@@ -21,6 +21,7 @@ const LOCAL_EVENTS_MS = 10_000;
 /** An election or a node's return shows in the status a moment after its event. */
 const SETTLE_MS = 3000;
 const SUBSCRIBE_WAIT_MS = 500;
+const RECONNECT_PAUSE_MAX_MS = 3000;
 
 const EVENT_TYPES = ["container", "service", "task", "node", "image", "volume", "network", "secret", "config"];
 /** Leaves out the exec events that every health check causes. */
@@ -32,8 +33,9 @@ const EVENT_ACTIONS = [
 export const info = signal<Info | undefined>(undefined);
 export const inSwarm = computed(() => info.value?.Swarm?.LocalNodeState === "active");
 export const status = signal<ClusterStatus | undefined>(undefined);
+const disconnectedSince = signal<number | undefined>(undefined);
 /** Since when the page has had no events. */
-export const offlineSince = signal<number | undefined>(undefined);
+export const offlineSince = computed(() => silentSince.value ?? disconnectedSince.value);
 /** Nodes whose containers the list lacks. */
 export const missingFromList = signal<string[]>([]);
 
@@ -77,6 +79,14 @@ export const quorumLost = computed((): boolean => {
   const isReported = problems.value.some(({ Code }) => Code === "no-quorum");
   return isReported || (managers.length > 0 && !managers.some(({ HasQuorum }) => HasQuorum));
 });
+
+/** Whether what the page shows may no longer be true. Nothing is then shown as healthy. */
+export const isStale = computed(
+  () =>
+    offlineSince.value !== undefined ||
+    quorumLost.value ||
+    Object.values(lists).some((list) => list.items.value && (list.isBehind.value || list.failure.value)),
+);
 
 /** Whether the lists that every screen needs have arrived or failed. */
 export const settled = computed(
@@ -206,7 +216,10 @@ export function seed(preloaded: Preloaded) {
 /** Subscribes to events and then loads the lists, so that no change falls between the two. */
 async function synchronize(connected: () => void) {
   connect();
-  info.value = await get<Info>("/info");
+  const next = await get<Info>("/info");
+  // The session outlives its daemon, and another release has other files under the same names.
+  if (info.value && info.value.ServerVersion !== next.ServerVersion) location.reload();
+  info.value = next;
   setServerTime(Date.parse(info.value.SystemTime));
   // A node that has just died delays the subscription. The lists are then loaded twice rather than late.
   const early = setTimeout(loadLists, SUBSCRIBE_WAIT_MS);
@@ -242,8 +255,8 @@ export async function startSync() {
   const stopQuorumPolling = everyVisible(SETTLE_MS, () => quorumLost.value && statusPending === 0 && readStatus());
   let failures = 0;
   const opened = () => {
-    if (offlineSince.value !== undefined) void readStatus();
-    offlineSince.value = undefined;
+    if (disconnectedSince.value !== undefined) void readStatus();
+    disconnectedSince.value = undefined;
   };
   while (session.value.state === "active") {
     const began = Date.now();
@@ -251,8 +264,9 @@ export async function startSync() {
       await synchronize(opened);
     } catch {
       if (Date.now() - began > STATUS_INTERVAL_MS) failures = 0;
-      offlineSince.value ??= serverTime();
-      await sleep(backoffMs(failures++));
+      disconnectedSince.value ??= serverTime();
+      for (const list of Object.values(lists)) list.isBehind.value = true;
+      await sleep(Math.min(backoffMs(failures++), RECONNECT_PAUSE_MAX_MS));
     }
   }
   stopPolling();

@@ -24,6 +24,8 @@ export class LiveList<T> {
   /** Undefined until the first response. After a failure it keeps the last known state. */
   readonly items = signal<ReadonlyMap<string, T> | undefined>(undefined);
   readonly failure = signal<Failure | undefined>(undefined);
+  /** Set when events were missed, until the whole list has been read again. */
+  readonly isBehind = signal(false);
   private readonly changed = new Map<string, string | undefined>();
   private wantsAll = false;
   private running = false;
@@ -90,6 +92,7 @@ export class LiveList<T> {
     batch(() => {
       this.items.value = items;
       this.failure.value = undefined;
+      if (!changes) this.isBehind.value = false;
     });
   }
 }
