@@ -38,7 +38,7 @@ pub struct Run {
 #[serde(default)]
 pub struct Rebalance {
     pub status: RebalanceStatus,
-    /// Started by `shoal.rebalance=auto`.
+    /// Started by the leader, and not by a user.
     pub automatic: bool,
     /// The spec that it began with.
     pub spec_version: u64,

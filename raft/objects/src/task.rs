@@ -235,6 +235,9 @@ pub struct Task {
     /// its failure counts against the update.
     #[serde(skip_serializing_if = "is_default")]
     pub by_update: bool,
+    /// When it, or the task whose place it took, was placed while a node that could have had it was down. By the swarm's clock.
+    #[serde(skip_serializing_if = "is_default")]
+    pub displaced_at: Option<Time>,
     /// The move that created the task on its target.
     #[serde(skip_serializing_if = "is_default")]
     pub move_id: String,

@@ -11,7 +11,7 @@ mod tests;
 
 use shoal_api_types::durations;
 use shoal_api_types::labels::invalid;
-use shoal_api_types::swarm::ServiceSpec;
+use shoal_api_types::swarm::{ModeKind, ServiceSpec};
 use std::time::Duration;
 
 /// The labels of `spec` that this crate defines.
@@ -21,7 +21,10 @@ pub fn labels(spec: &ServiceSpec) -> impl Iterator<Item = (&String, &String)> {
 
 /// Validates all of those labels. The error names the wrong one.
 pub fn check(spec: &ServiceSpec) -> Result<(), String> {
-    for (key, value) in labels(spec) {
+    // Replicas spread again after a failure without any label.
+    let has_default =
+        |key: &str| key == rebalance::DELAY && matches!(spec.mode.kind(), ModeKind::Replicated { .. });
+    for (key, value) in labels(spec).filter(|(key, _)| !has_default(key)) {
         if let Some(main) = main_label(key).filter(|main| !spec.labels.contains_key(*main)) {
             return Err(invalid(
                 key,
@@ -33,7 +36,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), String> {
     depends::of(spec)?;
     depends::settle(spec)?;
     cron::Schedule::of(spec)?;
-    rebalance::automatic_after(spec).map(drop)
+    rebalance::automatic(spec).map(drop)
 }
 
 /// `shoal.cron` for itself and for `shoal.cron.timeout`.

@@ -9,20 +9,29 @@ pub const DELAY: &str = shoal_api_types::labels::REBALANCE_DELAY;
 
 const DELAY_DEFAULT: Duration = Duration::from_secs(5 * 60);
 
-/// How long a node must have been ready before replicas move to it automatically; `None` if they never do.
-pub fn automatic_after(spec: &ServiceSpec) -> Result<Option<Duration>, String> {
-    let Some(value) = spec.labels.get(LABEL) else {
-        return Ok(None);
-    };
+/// Which replicas the leader moves by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Automatic {
+    /// `shoal.rebalance=auto`: any replica, and not only those that a node's failure has put together.
+    pub moves_any: bool,
+    /// How long a node must have been ready before replicas move to it.
+    pub delay: Duration,
+}
+
+/// `None` if the leader moves no replica.
+pub fn automatic(spec: &ServiceSpec) -> Result<Option<Automatic>, String> {
+    let is_replicated = matches!(spec.mode.kind(), ModeKind::Replicated { .. });
     let delay = duration(spec, DELAY, DELAY_DEFAULT)?;
-    match (value.as_str(), spec.mode.kind()) {
-        ("off", _) => Ok(None),
-        ("auto", ModeKind::Replicated { .. }) => Ok(Some(delay)),
-        ("auto", _) => Err(invalid(
+    let moving = |moves_any| Ok(is_replicated.then_some(Automatic { moves_any, delay }));
+    match spec.labels.get(LABEL).map(String::as_str) {
+        None => moving(false),
+        Some("off") => Ok(None),
+        Some("auto") if is_replicated => moving(true),
+        Some(value @ "auto") => Err(invalid(
             LABEL,
             value,
             "only a replicated service can be rebalanced",
         )),
-        _ => Err(invalid(LABEL, value, "it should be auto or off")),
+        Some(value) => Err(invalid(LABEL, value, "it should be auto or off")),
     }
 }

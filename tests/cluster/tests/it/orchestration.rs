@@ -211,3 +211,29 @@ fn a_rebalance_under_load_fails_no_request() {
     );
     service(worker, "rebalance web", 0, "already balanced");
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn replicas_spread_again_after_a_nodes_return_and_fail_no_request() {
+    let mut cluster = Cluster::form(1, 1);
+    let client = cluster.world.host();
+    let options = [
+        "--publish=8081:80",
+        "--stop-grace-period=3s",
+        "--update-monitor=300ms",
+        "--label=shoal.rebalance.delay=10s",
+    ];
+    late_servers(&cluster, "web", 2, &options);
+    let await_spread = |cluster: &Cluster, counts: &[usize]| {
+        eventually(&format!("the replicas run as {counts:?}"), SOON, || {
+            (Vec::from_iter(cluster.spread(0, "web").into_values()) == counts).then_some(())
+        });
+    };
+    cluster.hosts[1].shut_down();
+    await_spread(&cluster, &[2]);
+    let load = Load::start(&client, &cluster.hosts[0].address, 8081);
+    cluster.hosts[1].start();
+    await_spread(&cluster, &[1, 1]);
+    let (answered, failures) = load.stop();
+    assert!(answered > 50 && failures.is_empty(), "{answered} {failures:?}");
+}

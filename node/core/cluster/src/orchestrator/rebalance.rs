@@ -1,28 +1,31 @@
 //! Carries out a rebalance: one replica in the whole cluster at a time, and its new task healthy before the old one stops.
 //!
-//! Each move is planned from the present state, and stored before its task is created.
+//! Each move is planned from the present state, and stored before its task is created. The leader begins a rebalance by itself
+//! for the replicas that a node's failure has put together, and with `shoal.rebalance=auto` for any.
 
 use super::{Scene, Slot, is_dirty, update};
 use crate::replacement::{self, overlap};
 use crate::scheduler::rebalance::Planner;
 use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies};
 use shoal_api_types::swarm::{ModeKind, RebalanceMove, RebalancePlan, RebalanceState};
-use shoal_node_core_schedule::rebalance::{LABEL, automatic_after};
+use shoal_node_core_schedule::rebalance::{Automatic, LABEL, automatic};
 use shoal_raft_objects::orchestration::{Handover, Rebalance};
 use shoal_raft_objects::{FeatureLevel, Node, Service, ServiceId, StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
 const LISTED_MAX: usize = 200;
 /// Between two looks while another service moves a replica, or this one is not steady.
 const RETRY: Duration = Duration::from_secs(1);
+/// The same for a service that has not asked for moves, and may be unsteady for good.
+const RETRY_UNASKED: Duration = Duration::from_secs(30);
 
 /// A move that takes longer no longer keeps other services waiting.
 const TURN_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// The services with `shoal.rebalance=auto`, and the situation in which each was last found balanced.
+/// The services with `shoal.rebalance=auto` or displaced replicas, and the situation in which each was last found balanced.
 pub(crate) type Memory = BTreeMap<ServiceId, Option<Situation>>;
 /// The spec's version and, of the nodes that may get replicas, their number, the latest return and the latest edit.
 type Situation = (u64, usize, Time, u64);
@@ -58,7 +61,7 @@ pub fn plan(state: &State, service: &Service, after: &[RebalanceMove]) -> Rebala
 }
 
 /// The service with a rebalance under way. One that has begun continues.
-pub fn begin(service: &Service, automatic: bool, now: Time) -> Service {
+pub fn begin(service: &Service, is_automatic: bool, now: Time) -> Service {
     let mut rebalance = service
         .rebalance
         .clone()
@@ -72,7 +75,7 @@ pub fn begin(service: &Service, automatic: bool, now: Time) -> Service {
             new.status.message = "waiting for its turn".into();
             Box::new(new)
         });
-    rebalance.automatic = automatic;
+    rebalance.automatic = is_automatic;
     Service {
         rebalance: Some(rebalance),
         ..service.clone()
@@ -88,7 +91,7 @@ pub fn is_running(service: &Service) -> bool {
 
 /// Says why the service's label has no effect, if so.
 pub(crate) fn note(state: &State, service: &Service) -> Option<String> {
-    automatic_after(&service.spec).ok()??;
+    automatic(&service.spec).ok()?.filter(|rule| rule.moves_any)?;
     Some(format!(
         "{LABEL}=auto has no effect: {}.",
         overlap::unasked_obstacle(state, service)?
@@ -100,28 +103,68 @@ pub(crate) fn handover(service: &Service) -> Option<&Handover> {
 }
 
 pub(super) fn advance(scene: &mut Scene<'_, '_>, service: &Service, memory: &mut Memory) -> Flow {
-    let delay = automatic_after(&service.spec).ok().flatten();
+    let rule = automatic(&service.spec).ok().flatten();
     let Some(rebalance) = service.rebalance.as_deref().filter(|_| is_running(service)) else {
-        return match delay {
-            Some(delay) => consider(
-                scene,
-                service,
-                delay,
-                memory.entry(service.id.clone()).or_default(),
-            ),
-            None => Continue(None),
+        let applies =
+            |rule: &Automatic| rule.moves_any || displacements(scene.draft.state(), service).next().is_some();
+        let Some(rule) = rule.filter(applies) else {
+            memory.remove(&service.id);
+            return Continue(None);
         };
+        return consider(
+            scene,
+            service,
+            rule,
+            memory.entry(service.id.clone()).or_default(),
+        );
     };
     if rebalance.spec_version != service.spec_version {
         return stop(scene, service, "the service was updated");
     }
     match &rebalance.handover {
         Some(handover) => follow(scene, service, handover),
-        None => next_move(
-            scene,
-            service,
-            delay.filter(|_| rebalance.automatic).unwrap_or_default(),
-        ),
+        None => next_move(scene, service, rule.filter(|_| rebalance.automatic)),
+    }
+}
+
+/// The times at which the service's tasks were placed during a node's failure.
+fn displacements<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = Time> {
+    let wanted = state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
+    wanted.filter_map(|task| task.displaced_at)
+}
+
+/// The nodes that `rule` gives replicas, now or once they have been ready for its delay.
+fn receivers<'a>(
+    state: &'a State,
+    service: &Service,
+    rule: Automatic,
+) -> impl Iterator<Item = &'a Node> + use<'a> {
+    let times = BTreeSet::from_iter(displacements(state, service));
+    // It was a member when a replica was displaced, and has returned since. So a node that only joins gets none.
+    let has_returned = move |node: &Node| {
+        let next = times.range(node.meta.entered..).next();
+        next.is_some_and(|displaced| *displaced < node.status.since)
+    };
+    let nodes = state.nodes().iter().map(|node| &**node);
+    nodes.filter(move |node| node.is_schedulable() && (rule.moves_any || has_returned(node)))
+}
+
+/// The next move under `rule`, or of a user's rebalance.
+fn first_move<'a>(
+    state: &'a State,
+    service: &Service,
+    rule: Option<Automatic>,
+    now: Time,
+) -> Option<(&'a Task, &'a Node, &'a Node)> {
+    let Some(rule) = rule else {
+        return Planner::new(state, service, &[], |_| true).next();
+    };
+    let stable = receivers(state, service, rule).filter(|node| node.status.since.after(rule.delay) <= now);
+    let targets = BTreeSet::from_iter(stable.map(|node| &node.id));
+    let mut planner = Planner::new(state, service, &[], |node| targets.contains(&node.id));
+    match rule.moves_any {
+        true => planner.next(),
+        false => planner.only_displaced().next(),
     }
 }
 
@@ -129,14 +172,14 @@ pub(super) fn advance(scene: &mut Scene<'_, '_>, service: &Service, memory: &mut
 fn consider(
     scene: &mut Scene<'_, '_>,
     service: &Service,
-    delay: Duration,
+    rule: Automatic,
     balanced: &mut Option<Situation>,
 ) -> Flow {
     let (state, now) = (scene.draft.state(), scene.now());
-    let is_target = |node: &Node| node.status.since.after(delay) <= now;
-    let nodes = state.nodes().iter().filter(|node| node.is_schedulable());
-    let (targets, recent): (Vec<_>, Vec<_>) = nodes.partition(|node| is_target(node));
-    let wake_at = recent.iter().map(|node| node.status.since.after(delay)).min();
+    let stable_at = |node: &Node| node.status.since.after(rule.delay);
+    let (targets, recent): (Vec<_>, Vec<_>) =
+        receivers(state, service, rule).partition(|node| stable_at(node) <= now);
+    let wake_at = recent.into_iter().map(stable_at).min();
     let returned = targets
         .iter()
         .map(|node| node.status.since)
@@ -152,9 +195,10 @@ fn consider(
         last.status.state == RebalanceState::Stopped
             && last.spec_version == service.spec_version
             && returned <= last.changed
-            && edited <= service.meta.touched
+            && (!rule.moves_any || edited <= service.meta.touched)
     });
     if *balanced == situation
+        || targets.is_empty()
         || would_fail_again
         || overlap::unasked_obstacle(state, service).is_some()
         || !state.managers_support(FeatureLevel::V3)
@@ -162,9 +206,13 @@ fn consider(
         return Continue(wake_at);
     }
     if unsteady(state, service).is_some() {
-        return Continue(Some(now.after(RETRY)));
+        return Continue(Some(now.after(if rule.moves_any {
+            RETRY
+        } else {
+            RETRY_UNASKED
+        })));
     }
-    if Planner::new(state, service, &[], is_target).next().is_none() {
+    if first_move(state, service, Some(rule), now).is_none() {
         *balanced = situation;
         return Continue(wake_at);
     }
@@ -172,7 +220,7 @@ fn consider(
     Break(())
 }
 
-fn next_move(scene: &mut Scene<'_, '_>, service: &Service, delay: Duration) -> Flow {
+fn next_move(scene: &mut Scene<'_, '_>, service: &Service, rule: Option<Automatic>) -> Flow {
     let (state, now) = (scene.draft.state(), scene.now());
     let has_turn = |other: &Rebalance| other.handover.is_some() && now.since(other.changed) < TURN_MAX;
     if state
@@ -192,8 +240,7 @@ fn next_move(scene: &mut Scene<'_, '_>, service: &Service, delay: Duration) -> F
             false => stop(scene, service, why),
         };
     }
-    let next = Planner::new(state, service, &[], |node| node.status.since.after(delay) <= now).next();
-    let Some((old, from, to)) = next else {
+    let Some((old, from, to)) = first_move(state, service, rule, now) else {
         return store(scene, service, |rebalance| {
             rebalance.status.state = RebalanceState::Completed;
             rebalance.status.message = "balanced".into();

@@ -32,6 +32,7 @@ use retry::Retry;
 use shoal_raft_objects::{ConditionKind, Node, NodeId, ServiceId, Task, TaskId, TaskState};
 use shoal_raft_store::State;
 use spread::{Candidate, Tree};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -276,6 +277,7 @@ fn place_free(
     for (node, candidate) in admitted {
         tree.add(node, candidate);
     }
+    let displaced_at = rebalance::lacks_node(draft.state(), first).then_some(draft.now);
     let mut reasons = None;
     // Sorted, so that the reason does not change with the ranking of the nodes.
     let mut conflicts = BTreeSet::new();
@@ -300,7 +302,11 @@ fn place_free(
         };
         match node {
             Some(node) => {
-                assign(draft, memory, task, &node, None);
+                let mut placed = Cow::Borrowed(&**task);
+                if displaced_at.is_some() {
+                    placed.to_mut().displaced_at = displaced_at;
+                }
+                assign(draft, memory, &placed, &node, None);
                 tree.replace_best(candidate(memory, task, &volumes, retry, &node));
             }
             None if place_as_last_resort(draft, memory, task, &full) => {}
@@ -382,6 +388,7 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node, 
     }
     let mut task = task.clone();
     task.node_id = node.id.clone();
+    task.displaced_at = instead_of.map_or(task.displaced_at, |old| old.displaced_at);
     if let Some(image) = crate::images::found_since(draft.state(), &task) {
         task.image = Some(image);
     }

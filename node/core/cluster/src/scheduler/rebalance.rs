@@ -9,9 +9,18 @@ use super::spread::Tree;
 use super::{Load, load_of};
 use crate::task::{is_wanted, occupies};
 use shoal_api_types::swarm::RebalanceMove;
-use shoal_raft_objects::{Node, Service, Task, TaskState};
+use shoal_raft_objects::{Availability, Node, NodeState, Service, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
+
+/// Whether a node that could have the task is down, so that the task's place is a second choice.
+pub(super) fn lacks_node(state: &State, task: &Task) -> bool {
+    state.nodes().iter().any(|node| {
+        node.status.state == NodeState::Down
+            && node.spec.availability == Availability::Active
+            && crate::constraint::satisfies(node, &task.spec)
+    })
+}
 
 struct Site<'a> {
     node: &'a Node,
@@ -30,6 +39,8 @@ pub(crate) struct Planner<'a> {
     sites: Vec<Site<'a>>,
     counts: Vec<i64>,
     pipeline: Pipeline,
+    /// Whether a difference in the tasks of all services is a reason to move.
+    evens_totals: bool,
 }
 
 impl<'a> Planner<'a> {
@@ -91,7 +102,18 @@ impl<'a> Planner<'a> {
             sites,
             counts,
             pipeline: Pipeline::new(&next),
+            evens_totals: true,
         }
+    }
+
+    /// Moves only replicas that were placed during a node's failure, and only to spread the service itself. Their successors are
+    /// not displaced, so each moves once.
+    pub fn only_displaced(mut self) -> Self {
+        for site in &mut self.sites {
+            site.replicas.retain(|task| task.displaced_at.is_some());
+        }
+        self.evens_totals = false;
+        self
     }
 
     /// At each level, how much a move narrows the gap; `None` unless the first change is an improvement.
@@ -106,7 +128,8 @@ impl<'a> Planner<'a> {
                 }
             })
             .collect();
-        (*gain.iter().find(|gain| **gain != 0)? > 0).then_some(gain)
+        let reasons = &gain[..gain.len() - usize::from(!self.evens_totals)];
+        (*reasons.iter().find(|gain| **gain != 0)? > 0).then_some(gain)
     }
 
     /// Each source is paired with the emptiest node of all and of its own group, which keeps the search linear.
