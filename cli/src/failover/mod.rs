@@ -7,6 +7,6 @@ mod record;
 mod scope;
 mod select;
 
-pub use record::{reset, servers, set_enabled};
+pub use record::{last_server, reset, servers, set_enabled};
 pub use scope::Scope;
 pub use select::{connect, describe_cluster, has_alternatives, learn, reaches_leader, reconnect};

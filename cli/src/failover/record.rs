@@ -22,7 +22,12 @@ pub(super) struct Record {
     /// The address that the user chose.
     pub home: String,
     pub home_node: String,
-    /// The context's endpoint. If the two differ, the user has chosen a new home.
+    /// The context's endpoint when this was stored. If the two differ, the user has chosen a new home. It is `home`, unless
+    /// 0.5.0 stored it.
+    #[serde(rename = "Current")]
+    endpoint: String,
+    /// The server that the last command used.
+    #[serde(rename = "Server")]
     pub current: String,
     /// The cluster's id; empty until the first contact.
     pub cluster: String,
@@ -67,6 +72,11 @@ pub fn servers(context: &Context) -> Vec<String> {
     Record::of(context).map_or(Vec::new(), |record| record.candidates(Scope::Home))
 }
 
+/// The server that the context's last command used.
+pub fn last_server(context: &Context) -> String {
+    Record::of(context).map_or_else(|| context.host.clone(), |record| record.current)
+}
+
 pub(super) fn is_disabled(context: &Context) -> bool {
     *context.metadata(FIELD) == false
 }
@@ -75,6 +85,7 @@ impl Record {
     pub fn new(home: &str, server_name: String) -> Record {
         Record {
             home: home.into(),
+            endpoint: home.into(),
             current: home.into(),
             server_name: match home.parse() {
                 Ok(Target::Tcp { host, .. }) if server_name.is_empty() => host,
@@ -86,19 +97,24 @@ impl Record {
 
     /// None for a context that stands for one daemon.
     pub fn of(context: &Context) -> Option<Record> {
-        let stored = match context.metadata(FIELD) {
+        let mut stored = match context.metadata(FIELD) {
             Json::Bool(false) => return None,
             Json::Null if context.description != SWARM_UP_DESCRIPTION => return None,
             stored => Record::deserialize(stored).unwrap_or_default(),
         };
-        Some(match stored.current == context.host {
+        if stored.current.is_empty() {
+            stored.current.clone_from(&stored.endpoint);
+        }
+        Some(match stored.endpoint == context.host {
             true => stored,
             false => Record::new(&context.host, stored.server_name),
         })
     }
 
-    pub fn store(&self, context: &mut Context) {
-        context.host.clone_from(&self.current);
+    /// The endpoint is always home: the docker CLI follows it, and would remove another node's objects without a check.
+    pub fn store(mut self, context: &mut Context) {
+        context.host.clone_from(&self.home);
+        self.endpoint.clone_from(&self.home);
         context.set_metadata(FIELD, json!(self));
     }
 
@@ -306,6 +322,23 @@ mod tests {
             record.candidates(Scope::AnyManager),
             ["ssh://b", "ssh://a", "ssh://c"]
         );
+    }
+
+    #[test]
+    fn the_endpoint_stays_at_home() {
+        let mut context = Context::new("prod", "", "ssh://a");
+        let mut record = learned("ssh://a", ["a", "b", "c"]);
+        record.select("ssh://b", 2000);
+        record.store(&mut context);
+        assert_eq!([&context.host, &last_server(&context)], ["ssh://a", "ssh://b"]);
+        // As by `docker context update`.
+        context.host = "ssh://b".into();
+        assert_eq!(Record::of(&context).unwrap().home, "ssh://b");
+
+        // 0.5.0 moved the endpoint.
+        context.set_metadata(FIELD, json!({"Home": "ssh://a", "Current": "ssh://b"}));
+        Record::of(&context).unwrap().store(&mut context);
+        assert_eq!([&context.host, &last_server(&context)], ["ssh://a", "ssh://b"]);
     }
 
     #[test]

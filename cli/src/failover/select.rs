@@ -48,17 +48,12 @@ pub async fn connect(client: &mut Client, name: &str, scope: Scope) -> Result<bo
         record.refresh(&server.info, nodes.ok().and_then(Result::ok).as_deref(), now());
     }
     let (home, host, has_moved) = (&record.home, &server.host, record.current != before.current);
-    if record != before {
-        match save(&contexts, &context, &record) {
-            Ok(()) if has_moved => {
-                eprintln!("The context {name} now points to {host}, also for the docker CLI.")
-            }
-            Err(error) if has_moved => {
-                eprintln!("WARNING: could not point the context {name} to {host}: {error}")
-            }
-            // A read-only context keeps working with the managers that it has.
-            _ => {}
-        }
+    // A read-only context keeps working with the managers that it has.
+    if (record != before || context.host != *home)
+        && let Err(error) = save(&contexts, &context, record.clone())
+        && has_moved
+    {
+        eprintln!("WARNING: could not save {host} as the server of the context {name}: {error}");
     }
     if host != home {
         ensure!(
@@ -94,6 +89,7 @@ pub async fn reconnect(lost: &Client, name: &str) -> Result<Client> {
 pub fn learn(context: &mut Context, info: &Info, nodes: &[Node]) {
     if !is_disabled(context) {
         let mut record = Record::of(context).unwrap_or_else(|| Record::new(&context.host, String::new()));
+        record.select(&context.host, now());
         record.refresh(info, Some(nodes), now());
         record.store(context);
     }
@@ -253,7 +249,7 @@ async fn swarm_info(client: &Client) -> Result<Info, Error> {
 }
 
 /// Leaves a context alone that another command has changed or removed since it was `read`.
-fn save(contexts: &Contexts, read: &Context, record: &Record) -> Result<(), Error> {
+fn save(contexts: &Contexts, read: &Context, record: Record) -> Result<(), Error> {
     let Some(mut context) = contexts.get(&read.name)?.filter(|context| context == read) else {
         return Ok(());
     };

@@ -224,7 +224,7 @@ async fn phase<T>(state: &str, work: impl Future<Output = Result<T>>) -> Result<
     Err(Exit(code, format!("\n{message}\n{state}")).into())
 }
 
-/// Reuses a context that points to one of `urls`, or moves this command's own off one of `stale_urls`. It never replaces another.
+/// Reuses a context that points to one of `urls` or has last used one, or moves this command's own off one of `stale_urls`. It never replaces another.
 fn choose_context(
     stored: &[Context],
     requested: Option<&str>,
@@ -237,6 +237,7 @@ fn choose_context(
         .iter()
         .filter(|context| {
             urls.contains(&context.host)
+                || urls.contains(&failover::last_server(context))
                 || (context.description == DESCRIPTION && stale_urls.contains(&context.host))
         })
         .filter(|context| requested.is_none_or(|name| context.name == name));

@@ -231,7 +231,7 @@ fn contexts_work_while_the_first_server_is_off() {
     });
     // Without any leader, the context stays where it is.
     cut(2);
-    assert!(!served_by("swarm", "host1").contains("now points"));
+    assert!(!served_by("swarm", "host1").contains("in place of"));
     servers.shoal("volume create data");
     for number in 1..=2 {
         servers.on(number, "nft delete table ip cut");
@@ -251,7 +251,11 @@ fn contexts_work_while_the_first_server_is_off() {
             });
         }
     });
-    assert_eq!(stock(NAME), "host2");
+    // The docker CLI has no checks, so it must not reach another node's objects.
+    assert_eq!(
+        stock("context inspect -f {{.Endpoints.docker.Host}} swarm"),
+        format!("ssh://{first}")
+    );
     let remedy = format!("context update swarm --docker host=ssh://{second}");
     servers.refuses("volume rm data", &["nothing was changed", &remedy]);
 
