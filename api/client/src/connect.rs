@@ -124,7 +124,7 @@ impl Connector {
                 port,
                 socket,
             } => {
-                let ssh = Ssh::open(destination, *port, socket.as_deref(), self.timeout);
+                let ssh = Ssh::open(destination, *port, socket.as_deref(), self.timeout).await;
                 Ok(Box::new(ssh.map_err(failed)?))
             }
         }

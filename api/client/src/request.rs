@@ -84,7 +84,7 @@ impl Client {
     }
 
     /// A new client for another server, with the same certificates and headers. That server's certificate may have
-    /// `alias` in place of its host. `timeout` limits each TCP connect.
+    /// `alias` in place of its host. `timeout` limits each direct TCP connect.
     pub fn redirected(&self, target: Target, alias: &str, timeout: Option<Duration>) -> Client {
         Client::with(
             self.connector.redirected(target, alias, timeout),

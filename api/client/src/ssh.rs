@@ -4,11 +4,13 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use shoal_cli_platform::{companion, program};
 use std::io;
+use std::path::Path;
 use std::pin::Pin;
+use std::process::Stdio;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::process::{ChildStdin, ChildStdout};
+use tokio::process::{ChildStdin, ChildStdout, Command};
 
 /// For each `ssh -o` that carries a protocol. They notice a dead host, and undo settings that are meant for interactive logins.
 pub const SSH_OPTIONS: [&str; 6] = [
@@ -37,13 +39,21 @@ pub(crate) struct Ssh {
 }
 
 impl Ssh {
-    pub fn open(
+    /// `timeout` limits a direct connect.
+    pub async fn open(
         destination: &str,
         port: Option<u16>,
         socket: Option<&str>,
         timeout: Option<Duration>,
     ) -> io::Result<Ssh> {
-        let timeout = timeout.map(|timeout| format!("ConnectTimeout={}", timeout.as_secs()));
+        let ssh = program::find("ssh")
+            .ok_or_else(|| io::Error::other("ssh is not in PATH: install OpenSSH's client"))?;
+        let mut host = port.map_or(Vec::new(), |port| vec!["-p".into(), port.to_string()]);
+        host.extend(["--".into(), destination.replace(['[', ']'], "")]);
+        let timeout = match timeout {
+            Some(short) => connect_timeout(&settings(&ssh, &host).await, short),
+            None => None,
+        };
         let mut args = vec!["-T".to_owned()];
         // The first value of an option counts.
         for option in timeout
@@ -54,16 +64,12 @@ impl Ssh {
         {
             args.extend(["-o".into(), option.into()]);
         }
-        if let Some(port) = port {
-            args.extend(["-p".into(), port.to_string()]);
-        }
-        args.extend(["--".into(), destination.replace(['[', ']'], ""), "docker".into()]);
+        args.extend(host);
+        args.push("docker".into());
         if let Some(socket) = socket {
             args.extend(["--host".into(), format!("unix://{socket}")]);
         }
         args.extend(["system".into(), "dial-stdio".into()]);
-        let ssh = program::find("ssh")
-            .ok_or_else(|| io::Error::other("ssh is not in PATH: install OpenSSH's client"))?;
         // After Ctrl-C a command still needs the login, to signal a container or to release a lock.
         let (mut child, guard) = companion::spawn(&ssh, &args)?;
         let (stdin, Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
@@ -81,6 +87,35 @@ impl Ssh {
         let exit = Some(exit.boxed());
         Ok(Ssh { stdin, stdout, exit })
     }
+}
+
+/// The user's configuration for a host, as `ssh -G` prints it. If that fails, so does the login, which reports it.
+async fn settings(ssh: &Path, host: &[String]) -> String {
+    let mut command = Command::new(ssh);
+    let output = command
+        .arg("-G")
+        .args(host)
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output()
+        .await;
+    output.map_or(String::new(), |output| {
+        String::from_utf8_lossy(&output.stdout).into()
+    })
+}
+
+/// Through a jump host or a proxy, ssh's limit includes their start and their prompts. The user's own limit then applies, or
+/// else the usual one.
+fn connect_timeout(settings: &str, short: Duration) -> Option<String> {
+    let get = |key: &str| {
+        let mut pairs = settings.lines().filter_map(|line| line.split_once(' '));
+        pairs.find_map(|(name, value)| (name == key && value != "none").then_some(value))
+    };
+    let seconds = match get("proxyjump").or_else(|| get("proxycommand")) {
+        Some(_) => get("connecttimeout")?.parse().ok()?,
+        None => short.as_secs(),
+    };
+    Some(format!("ConnectTimeout={seconds}"))
 }
 
 impl AsyncRead for Ssh {
@@ -118,5 +153,27 @@ impl AsyncWrite for Ssh {
         // Closing the pipe is the half-close that the far end sees.
         self.stdin = None;
         Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_short_limit_applies_only_to_direct_connections() {
+        for (settings, option) in [
+            ("hostname a\nconnecttimeout none\n", Some("ConnectTimeout=5")),
+            ("connecttimeout none\nproxyjump bastion\n", None),
+            (
+                "connecttimeout 90\nproxycommand tunnel %h\n",
+                Some("ConnectTimeout=90"),
+            ),
+        ] {
+            assert_eq!(
+                connect_timeout(settings, Duration::from_secs(5)).as_deref(),
+                option
+            );
+        }
     }
 }

@@ -206,6 +206,14 @@ fn contexts_work_while_the_first_server_is_off() {
         String::from_utf8(output.stderr).unwrap()
     };
 
+    // A proxy may take longer than a direct connection is given.
+    let config = servers.laptop.dir().join("ssh_config");
+    let direct = fs::read(&config).unwrap();
+    servers.configure_ssh("ProxyCommand sh -c 'sleep 6; exec busybox nc %h %p'");
+    let notes = served_by("swarm", "host1");
+    assert!(!notes.contains("is unavailable"), "{notes}");
+    fs::write(&config, direct).unwrap();
+
     // The first server loses the other nodes, and the laptop still reaches it.
     let cut = |number: usize| {
         servers.on(number, "nft 'add table ip cut; add chain ip cut in { type filter hook input priority 0; }
