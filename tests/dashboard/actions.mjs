@@ -157,7 +157,7 @@ describe("actions", () => {
     await row(page.getByRole("dialog"), /shop_web.*Moves/)
       .first()
       .waitFor();
-    await confirm(page, "Drain", "shoal node drain node2");
+    await confirm(page, "Drain", "shoal node drain --allow-downtime node2");
     await see(page, "Nothing runs on this node");
     await act(page, "Activate", "Activate", "shoal node update --availability active node2");
     await row(region(page, "Containers"), /shop_db.1.*Running/).waitFor();

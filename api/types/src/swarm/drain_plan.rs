@@ -18,6 +18,8 @@ pub struct DrainedReplica {
     #[serde(rename = "ServiceID")]
     pub service_id: String,
     pub outcome: DrainOutcome,
+    /// It runs now, and its outcome is `waits`.
+    pub goes_down: bool,
     /// The name of the likely next node; empty if there is none yet.
     pub target: String,
     pub reason: String,

@@ -15,6 +15,7 @@ use shoal_api_types::swarm::{DrainOutcome, DrainPlan, MoveStatus};
 use shoal_api_types::volume::VolumeListResponse;
 
 const HELP: &str = "\
+The drain is refused if a running replica could start on no other node, unless you pass --allow-downtime.
 Without --move-volumes, all data stays on NODE. The replicas of `shoal stack deploy`, the only replica of any stack's
 service and those with shoal.volumes.affinity=strict wait for it; others start on other nodes with empty volumes.
 With it, each local volume that a service needs moves first, as with `shoal service move`, and the node is drained
@@ -35,6 +36,10 @@ pub fn leaf() -> Leaf {
                 .arg(switch("move-volumes", "Move the local volumes of services first"))
                 .arg(moving::force().requires("move-volumes"))
                 .arg(switch(
+                    "allow-downtime",
+                    "Also stop the replicas that can start on no other node",
+                ))
+                .arg(switch(
                     "dry-run",
                     "Show what would happen to each replica, and change nothing",
                 ))
@@ -50,6 +55,11 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     if on(m, "dry-run") {
         return preview(s, m, &node).await;
     }
+    let check = async || match on(m, "allow-downtime") {
+        true => Ok(()),
+        false => refuse_downtime(&plan_with_options(s, m, &node).await?, name),
+    };
+    check().await?;
     if !on(m, "move-volumes") {
         confirm_leaving_data(s, &node, "Drain").await?;
     }
@@ -72,6 +82,10 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             bail!("node {name} was not drained: {failed} of {count} moves failed");
         }
         may_have_data = count > 0;
+    }
+    // The moves take time, and use room on other nodes.
+    if on(m, "move-volumes") {
+        check().await?;
     }
     // After the drain, the plan soon omits the replicas that have left.
     let plan = plan(s, &node).await?;
@@ -99,6 +113,25 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         Err(error) => eprintln!("WARNING: could not list the volumes that stay on the node: {error}"),
     }
     Ok(0)
+}
+
+fn refuse_downtime(plan: &DrainPlan, node: &str) -> Result<()> {
+    let stopping = Vec::from_iter(plan.replicas.iter().filter(|replica| replica.goes_down));
+    // The request for the moves reports why they are refused.
+    if stopping.is_empty() || !plan.refusal.is_empty() {
+        return Ok(());
+    }
+    let lines = stopping
+        .iter()
+        .map(|replica| format!("\n    {}: {}", replica.name, replica.reason));
+    let remedy = match stopping.iter().any(|replica| !replica.volumes.is_empty()) {
+        true => "move their data with --move-volumes, make room on other nodes",
+        false => "make room on other nodes, change their constraints",
+    };
+    bail!(
+        "node {node} was not drained, because these replicas would stop and could start on no other node:{}\n    fix: {remedy}, or stop them with --allow-downtime",
+        String::from_iter(lines)
+    )
 }
 
 /// At a terminal, asks before replicas leave their data on the node. They do so alike if it is drained or removed.
@@ -150,15 +183,17 @@ fn question(plan: &DrainPlan, node: &str, verb: &str) -> Option<String> {
     })
 }
 
-async fn preview(s: &Session, m: &ArgMatches, node: &str) -> Result<u8> {
+async fn plan_with_options(s: &Session, m: &ArgMatches, node: &str) -> Result<DrainPlan> {
     let options = [
         ("moveVolumes", flag(m, "move-volumes")),
         ("force", flag(m, "force")),
     ];
-    let plan: DrainPlan = s
-        .client
-        .get(&query(&format!("/shoal/nodes/{node}/drain-plan"), &options))
-        .await?;
+    let path = format!("/shoal/nodes/{}/drain-plan", segment(node)?);
+    Ok(s.client.get(&query(&path, &options)).await?)
+}
+
+async fn preview(s: &Session, m: &ArgMatches, node: &str) -> Result<u8> {
+    let plan = plan_with_options(s, m, node).await?;
     if !plan.refusal.is_empty() {
         bail!("the drain would be refused: {}", plan.refusal);
     }
@@ -210,6 +245,24 @@ mod tests {
         let text = warning(&plan, &["worker.1".into()]).expect("a warning");
         assert!(text.contains("takes them: web.1. "), "{text}");
         assert_eq!(warning(&DrainPlan::default(), &[]), None);
+    }
+
+    #[test]
+    fn a_drain_that_takes_a_replica_down_is_refused() {
+        let check = |goes_down: bool| {
+            let replica =
+                json!({"Name": "web.1", "Outcome": "waits", "GoesDown": goes_down, "Reason": "no memory"});
+            refuse_downtime(
+                &serde_json::from_value(json!({"Replicas": [replica]})).expect("a plan"),
+                "n2",
+            )
+        };
+        assert!(check(false).is_ok());
+        let error = check(true).expect_err("a refusal").to_string();
+        assert!(
+            error.contains("web.1: no memory\n") && error.ends_with("--allow-downtime"),
+            "{error}"
+        );
     }
 
     #[test]

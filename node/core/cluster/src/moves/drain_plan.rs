@@ -127,10 +127,14 @@ pub fn plan_drain(
         let target = target
             .or(placed.map(|task| &task.node_id))
             .and_then(|id| state.node(id));
+        let is_running_here =
+            |task: &Task| task.node_id == node.id && task.status.state == TaskState::Running;
+        let runs = node.is_in_service() && member.wanted.as_deref().is_some_and(is_running_here);
         replicas.push(DrainedReplica {
             name: member.name(),
             service_id: member.service.id.to_string(),
             outcome,
+            goes_down: outcome == DrainOutcome::Waits && runs,
             target: target
                 .map(|node| node.display_name().to_owned())
                 .unwrap_or_default(),

@@ -95,7 +95,11 @@ fn a_group_moves_and_is_drained_with_its_data() {
     has(&shoal(&c, &drain, false), "own.1: node");
     ok(&c.hosts[0], "service rm own");
 
-    let waiting = shoal(&c, &format!("node drain {second}"), true);
+    let refusal = shoal(&c, &format!("node drain {second}"), false);
+    has(&refusal, "app_web.1: ");
+    let availability = format!("node inspect -f {{{{.Spec.Availability}}}} {second}");
+    has(&shoal(&c, &availability, true), "active");
+    let waiting = shoal(&c, &format!("node drain --allow-downtime {second}"), true);
     has(
         &waiting,
         "wait for their data on the node: app_report.1, app_web.1, app_worker.1.",

@@ -32,8 +32,20 @@ fn the_preview_predicts_the_drain() {
     let with_data = world.plan_drain("n1", true);
     assert_eq!(outcomes(&with_data, "db"), [MovesWithData], "{with_data:?}");
     let plan = world.plan_drain("n1", false);
+    let going_down = |plan: &DrainPlan| -> Vec<String> {
+        let down = plan.replicas.iter().filter(|replica| replica.goes_down);
+        down.map(|replica| replica.name.split('.').next().unwrap().into())
+            .collect()
+    };
+    assert_eq!(going_down(&plan), ["db", "gpu"]);
+    assert_eq!(going_down(&with_data), ["gpu"]);
     perform(&mut world, "drain n1");
     perform(&mut world, "run 30s");
+    let again = world.plan_drain("n1", false);
+    assert!(
+        outcomes(&again, "db") == [Waits] && going_down(&again).is_empty(),
+        "{again:?}"
+    );
     for (service, expected, running) in [
         ("agent", vec![Stops], 1),
         ("cache", vec![MovesWithoutData], 1),

@@ -84,6 +84,8 @@ export function DrainDialog({ view, drain }: { view: NodeView; drain(): Promise<
   const replicas = [...(plan.data?.Replicas ?? [])].sort((a, b) => compareTones(outcomeOf(a).tone, outcomeOf(b).tone));
   const [rows, more] = usePaged(replicas, 50);
   const losing = replicas.filter(({ Outcome }) => Outcome === "moves-without-data").length;
+  const goingDown = replicas.filter(({ GoesDown }) => GoesDown).length;
+  const flags = [...(withData ? ["--move-volumes"] : []), ...(goingDown > 0 ? ["--allow-downtime"] : [])];
   const refusal = withData && plan.data?.Refusal;
   const plain = view.instances.filter(({ task }) => !task).length;
 
@@ -103,7 +105,7 @@ export function DrainDialog({ view, drain }: { view: NodeView; drain(): Promise<
       verb={withData ? "Move and drain" : "Drain"}
       what={`drain ${view.name}`}
       done={`Draining ${view.name}.`}
-      command={shoal("node", "drain", ...(withData ? ["--move-volumes"] : []), view.name)}
+      command={shoal("node", "drain", ...flags, view.name)}
       danger
       disabled={!!refusal || !(plan.data || plan.error)}
       run={run}
@@ -114,6 +116,11 @@ export function DrainDialog({ view, drain }: { view: NodeView; drain(): Promise<
       {refusal && (
         <Callout tone="bad" title="The volumes cannot move:">
           <Text>{refusal}</Text>
+        </Callout>
+      )}
+      {goingDown > 0 && (
+        <Callout tone="bad" title={`${count(goingDown, "replica")} would go down.`}>
+          No other node can take what is marked "Waits".
         </Callout>
       )}
       {losing > 0 && (

@@ -428,6 +428,7 @@ export interface UnusedList {
 export interface DrainedReplica {
   Name: string;
   Outcome: string;
+  GoesDown?: boolean;
   Target?: string;
   Reason?: string;
   Volumes?: Maybe<string[]>;
