@@ -67,6 +67,13 @@ pub struct NodeStatus {
     /// Only while the node is down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub absence: Option<Absence>,
+    /// The last times at which it went silent without notice, by the swarm's clock. Oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outages: Vec<Time>,
+}
+
+impl NodeStatus {
+    pub const OUTAGES_KEPT: usize = 3;
 }
 
 /// What a node says of itself when its session opens.

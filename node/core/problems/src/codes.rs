@@ -17,6 +17,7 @@ pub const EVEN_MANAGERS: Code = Code("even-managers", "Even number of managers",
 pub const NODE_SHUT_DOWN: Code = Code("node-shut-down", "Shut down", Warning);
 pub const NODE_DOWN: Code = Code("node-down", "Down", Error);
 pub const NODE_UNREACHABLE: Code = Code("node-unreachable", "Not responding", Warning);
+pub const NODE_FLAPPING: Code = Code("node-flapping", "Keeps failing", Warning);
 pub const NODE_REMOVED: Code = Code("node-removed", "Removed", Error);
 pub const NODE_CLONED: Code = Code("node-cloned", "Clone refused", Warning);
 pub const MANAGER_UNREACHABLE: Code = Code("manager-unreachable", "Unreachable", Error);

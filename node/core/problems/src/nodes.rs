@@ -6,7 +6,7 @@ use shoal_api_types::durations::human;
 use shoal_api_types::problems::Problem;
 use shoal_node_core_cluster::liveness::waiting_machine;
 use shoal_node_core_cluster::status::text;
-use shoal_raft_objects::{Availability, Node, NodeId, NodeState, Now};
+use shoal_raft_objects::{Availability, Node, NodeId, NodeState, NodeStatus, Now};
 use shoal_raft_store::State;
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ const RETURN_TIME: Duration = Duration::from_secs(20);
 const JOIN_TIME: Duration = Duration::from_secs(10);
 /// A clone stops calling once it is refused, so it is listed for this long.
 const CLONE_NOTICE: Duration = Duration::from_secs(3600);
+/// A node keeps failing while all of its stored outages are this recent.
+const FLAPPING_WINDOW: Duration = Duration::from_secs(600);
 
 /// Whether the node has just shut down cleanly, or has just returned. Failures to reach it are then expected.
 pub(crate) fn is_rebooting(node: &Node, now: Now) -> bool {
@@ -82,10 +84,30 @@ pub(crate) fn problems(
         .filter(|_| node.status.state != NodeState::Down);
     let all = state
         .into_iter()
+        .chain(flapping(node, now))
         .chain(cloned(node, now))
         .chain(conditions.map(host::condition));
     all.map(|found| host::on_node(found, node.id.as_str(), node.display_name()))
         .collect()
+}
+
+/// It has its own topic, so that it stays open while the node is down and between.
+fn flapping(node: &Node, now: Now) -> Option<Problem> {
+    let outages = node.status.outages.iter();
+    let count = outages
+        .filter(|at| now.clock.since(**at) < FLAPPING_WINDOW)
+        .count();
+    (count >= NodeStatus::OUTAGES_KEPT).then(|| {
+        let minutes = FLAPPING_WINDOW.as_secs() / 60;
+        let reason = format!("it went down at least {count} times in the last {minutes} minutes");
+        Problem {
+            hint: format!(
+                "check its network link and its load; meanwhile: shoal node drain {}",
+                node.id
+            ),
+            ..host::about(NODE_FLAPPING.0, NODE_FLAPPING.because(reason))
+        }
+    })
 }
 
 fn cloned(node: &Node, now: Now) -> Option<Problem> {

@@ -15,7 +15,9 @@ use crate::draft::Draft;
 use crate::step::earliest;
 use absence::Probes;
 use brake::Brake;
-use shoal_raft_objects::{Absence, FeatureLevel, Hold, HoldReason, Node, NodeId, NodeState, Time};
+use shoal_raft_objects::{
+    Absence, FeatureLevel, Hold, HoldReason, Node, NodeId, NodeState, NodeStatus, Time,
+};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -171,7 +173,14 @@ pub(crate) fn judge(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
                 NodeState::Down => SILENT,
                 _ => "",
             };
-            draft.update_node(with_status(node, next, message, absence, now));
+            let mut changed = with_status(node, next, message, absence, now);
+            let is_announced = message != SILENT || judge.memory.restarting.contains_key(&node.id);
+            if node.status.state == NodeState::Ready && !is_announced {
+                let outages = &mut changed.status.outages;
+                outages.push(now);
+                outages.drain(..outages.len().saturating_sub(NodeStatus::OUTAGES_KEPT));
+            }
+            draft.update_node(changed);
         }
     }
     memory.due = wake_at;
@@ -323,6 +332,26 @@ mod tests {
             }
             assert_eq!(look(&state, &mut memory, at(8)), NodeState::Ready, "{step}");
             assert_eq!(look(&state, &mut memory, at(9)), NodeState::Down, "{step}");
+        }
+    }
+
+    #[test]
+    fn only_silence_without_notice_is_stored_as_an_outage() {
+        for is_announced in [false, true] {
+            let (state, mut memory) = world();
+            let id = NodeId::from("n");
+            if is_announced {
+                memory.restarting.insert(id.clone(), BEGIN);
+            }
+            for second in 1..4 {
+                look(&state, &mut memory, BEGIN.after(SECOND * second).into());
+            }
+            let now = BEGIN.after(SECOND * 4);
+            let mut draft = Draft::new(&state, now);
+            judge(&mut draft, &mut memory, &BTreeSet::new());
+            let status = &draft.state().node(&id).unwrap().status;
+            assert_eq!(status.state, NodeState::Down);
+            assert_eq!(status.outages, Vec::from_iter((!is_announced).then_some(now)));
         }
     }
 

@@ -364,3 +364,16 @@ fn a_reboot_is_one_notice_until_it_takes_too_long() {
     assert_eq!(scene.codes(299), "node-shut-down");
     assert_eq!(scene.codes(300), "quorum-at-risk node-down daemon-warning");
 }
+
+#[test]
+fn a_node_that_keeps_failing_is_listed_while_it_is_up() {
+    let mut scene = Scene::new(&[]);
+    let start = scene.state().clock();
+    let at = |seconds| start.after(Duration::from_secs(seconds));
+    scene.node.status.outages = vec![at(0), at(0)];
+    assert_eq!(scene.codes(30), "");
+    scene.node.status.outages.push(at(20));
+    assert_eq!(scene.codes(30), "node-flapping");
+    assert_eq!(scene.codes(599), "node-flapping");
+    assert_eq!(scene.codes(600), "");
+}

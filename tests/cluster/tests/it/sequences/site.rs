@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
 /// Parts of the codes that say nothing about visitors. Such a problem must not excuse an outage.
-const UNRELATED: [&str; 8] = [
+const UNRELATED: [&str; 9] = [
+    "node-flapping",
     "backup",
     "restic",
     "standby",
