@@ -16,6 +16,9 @@ use std::time::Duration;
 
 /// The ages are an addition to the problems, and must not delay them for long.
 const AGES_TIMEOUT: Duration = Duration::from_secs(5);
+/// What follows the verdict is bounded, so that the verdict stays on the screen of a large cluster.
+const AGES_MAX: usize = 10;
+const NAMES_MAX: usize = 10;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -73,14 +76,35 @@ async fn status(s: &Session, m: &ArgMatches) -> Result<u8> {
         let _ = tokio::time::timeout(AGES_TIMEOUT, print_ages(s, text(m, "stack"))).await;
     }
     if template.is_none() && text(m, "stack").is_none() {
-        for risk in &advice {
-            eprintln!("\nAdvice: {}.\n  Try: {}", risk.reason, risk.hint);
-        }
+        eprint!("{}", format_advice(&advice));
     }
     for gap in &unchecked {
         eprintln!("WARNING: {}", gap.reason);
     }
     Ok(u8::from(!problems.is_empty() || lacks_leader))
+}
+
+/// Risks of one kind with the same remedy are one piece of advice. The API lists each, since users see only their own stacks'.
+fn format_advice(advice: &[Problem]) -> String {
+    let mut groups: Vec<(&Problem, Vec<&str>)> = Vec::new();
+    for risk in advice {
+        let is_alike = |first: &Problem| first.code == risk.code && first.hint == risk.hint;
+        match groups.iter_mut().find(|(first, _)| is_alike(first)) {
+            Some((_, others)) => others.push(&risk.name),
+            None => groups.push((risk, Vec::new())),
+        }
+    }
+    let mut text = String::new();
+    for (first, others) in groups {
+        text += &format!("\nAdvice: {}.\n", first.reason);
+        if !others.is_empty() {
+            let names = others[..others.len().min(NAMES_MAX)].join(", ");
+            let rest = if others.len() > NAMES_MAX { ", …" } else { "" };
+            text += &format!("  The same applies to {} more: {names}{rest}\n", others.len());
+        }
+        text += &format!("  Try: {}\n", first.hint);
+    }
+    text
 }
 
 /// Errors are ignored: a single host has no standby copies, and an older daemon has neither list.
@@ -102,7 +126,12 @@ async fn print_ages(s: &Session, stack: Option<&str>) {
         let (last, state) = (standby::last_good(status), standby::state(status));
         rows.push([&status.replica, "standby", &status.standby, &last, &state].join("\t"));
     }
-    if !rows.is_empty() {
+    if rows.len() > AGES_MAX && stack.is_none() {
+        println!(
+            "\n{} backups and standby copies: `shoal data ls` shows their ages.",
+            rows.len()
+        );
+    } else if !rows.is_empty() {
         rows.sort();
         rows.insert(0, "DATA\tCOPY\tWHERE\tLAST GOOD\tSTATE".into());
         print!("\n{}", align_to(0, &rows));
@@ -175,6 +204,29 @@ fn detail_lines<'a>(reason: &str, detail: &'a str) -> Vec<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_same_advice_is_given_once_with_a_count() {
+        let risk = |name: String, hint: &str| Problem {
+            code: "data-unprotected".into(),
+            reason: format!("data of {name} has no backup"),
+            hint: hint.into(),
+            name,
+            ..Problem::default()
+        };
+        let mut advice = Vec::from_iter((0..31).map(|number| risk(format!("db{number}"), "add a target")));
+        advice.insert(5, risk("cache".into(), "name the volume"));
+        let text = format_advice(&advice);
+        assert_eq!(text.lines().count(), 7, "{text}");
+        assert!(
+            text.contains("db0 has no backup.\n  The same applies to 30 more: db1, db2,"),
+            "{text}"
+        );
+        assert!(
+            text.ends_with("cache has no backup.\n  Try: name the volume\n"),
+            "{text}"
+        );
+    }
 
     #[test]
     fn a_detail_does_not_repeat_its_reason() {
