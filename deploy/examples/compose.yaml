@@ -18,5 +18,5 @@ services:
   node:
     build:
       context: node
-      args: { BASE: "${NODE_BASE:-node:22-slim}" }
+      args: { BASE: "${NODE_BASE:-node:26-slim}" }
     ports: ["8084:8080"]
