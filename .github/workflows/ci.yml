@@ -33,6 +33,10 @@ jobs:
       # Ubuntu restricts the user namespaces that the rootless tests need. A privileged container can change the host's setting.
       - run: echo 0 >/proc/sys/kernel/apparmor_restrict_unprivileged_userns
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # For the Compose that a release carries.
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
       - run: .ci/run
       - if: failure()
         uses: actions/upload-artifact@v7

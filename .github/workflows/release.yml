@@ -60,9 +60,13 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install -y --no-install-recommends g++-aarch64-linux-gnu
       - run: rustup target add aarch64-unknown-linux-gnu
-      - name: Fetch restic and Compose, which a published release must have
-        run: for name in restic docker-compose; do for arch in amd64 arm64; do deploy/bundle "$name" "linux-$arch"; done; done
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
       - run: SHOAL_CLIENTS=target/clients deploy/package
+        env:
+          # Keeps the packages that deploy/bundle pins, after Debian's mirrors have dropped them.
+          SHOAL_SID_SNAPSHOT: https://snapshot.debian.org/archive/debian/20261031T000000Z
       - uses: actions/upload-artifact@v7
         with:
           name: files-packages
