@@ -126,7 +126,11 @@ fn a_deploy_behind_the_manuals_traefik_fails_no_request() {
     let proxy = Project::new(host, "proxy", "");
     let file = files[0].replace("- /run/shoal-discovery:", &mount);
     fs::write(proxy.dir.join("proxy.yaml"), file).unwrap();
-    fs::write(proxy.dir.join("Dockerfile"), PROXY_IMAGE).unwrap();
+    // The program needs no library, but names a loader.
+    let mut loaders = ["/lib64/ld-linux-x86-64.so.2", "/lib/ld-linux-aarch64.so.1"].into_iter();
+    let loader = loaders.find(|path| fs::copy(path, proxy.dir.join("loader")).is_ok());
+    let image = format!("{PROXY_IMAGE}COPY loader {}\n", loader.expect("a loader"));
+    fs::write(proxy.dir.join("Dockerfile"), image).unwrap();
     for line in ["build -t traefik:v3 ."].into_iter().chain(commands) {
         run_ok(&mut proxy.inside(host.shoal_command(&[]), line));
     }
