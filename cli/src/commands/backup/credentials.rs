@@ -23,10 +23,11 @@ pub fn has_options(m: &ArgMatches) -> bool {
     OPTIONS.iter().any(|option| given(m, option))
 }
 
-/// `None` for a directory. The daemon validates the URL.
-pub fn for_url(m: &ArgMatches, url: &str) -> Result<Option<S3Credentials>> {
+/// The target's full URL, and no credentials for a directory. The daemon validates the URL.
+pub fn for_url(m: &ArgMatches, url: &str) -> Result<(String, Option<S3Credentials>)> {
     if url.starts_with("s3:") {
-        return read(m).map(Some);
+        let (credentials, endpoint) = read(m)?;
+        return Ok((at_endpoint(url, endpoint)?, Some(credentials)));
     }
     ensure!(
         url.starts_with('/'),
@@ -36,12 +37,40 @@ pub fn for_url(m: &ArgMatches, url: &str) -> Result<Option<S3Credentials>> {
         !has_options(m),
         "--credentials-file, --region and --cacert apply only to S3: omit them for a directory"
     );
-    Ok(None)
+    Ok((url.into(), None))
 }
 
-pub fn read(m: &ArgMatches) -> Result<S3Credentials> {
-    let variable = |name: &str| std::env::var(name).ok().map(|value| value.trim().to_owned());
-    let mut credentials = match text(m, "credentials-file") {
+/// The server that the variables name for `s3://` URLs, as for Amazon's CLI.
+pub fn endpoint(lookup: impl Fn(&str) -> Option<String>) -> Option<String> {
+    let get = |name: &str| lookup(name).filter(|value| !value.is_empty());
+    let is_ignored =
+        get("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    // The last is its name in a profile.
+    let names = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "ENDPOINT_URL"];
+    names.into_iter().filter(|_| !is_ignored).find_map(get)
+}
+
+pub fn at_endpoint(url: &str, endpoint: Option<String>) -> Result<String> {
+    let Some((path, endpoint)) = url.strip_prefix("s3://").zip(endpoint) else {
+        return Ok(url.into());
+    };
+    let server = endpoint.trim_end_matches('/');
+    let host = server.strip_prefix("https://").or(server.strip_prefix("http://"));
+    ensure!(
+        host.is_some_and(|host| !host.contains(['/', '@'])),
+        "invalid AWS_ENDPOINT_URL: set it to https://HOST, or write the target as s3:https://HOST/BUCKET/PREFIX"
+    );
+    Ok(format!("s3:{server}/{path}"))
+}
+
+pub fn variable(name: &str) -> Option<String> {
+    let value = std::env::var(name).ok().filter(|_| name.starts_with("AWS_"));
+    value.map(|value| value.trim().to_owned())
+}
+
+/// The endpoint comes from the same place as the credentials.
+pub fn read(m: &ArgMatches) -> Result<(S3Credentials, Option<String>)> {
+    let (mut credentials, endpoint) = match text(m, "credentials-file") {
         Some(name) => {
             let profile = variable("AWS_PROFILE").unwrap_or_else(|| "default".into());
             parse(&key_file::read("credentials", name)?, &profile)
@@ -68,11 +97,11 @@ pub fn read(m: &ArgMatches) -> Result<S3Credentials> {
              Store a permanent key with: shoal backup target update --credentials-file FILE TARGET"
         );
     }
-    Ok(credentials)
+    Ok((credentials, endpoint))
 }
 
 /// Reads `NAME=VALUE` lines before any section and in `[profile]`. Errors never quote a line.
-fn parse(text: &str, profile: &str) -> Result<S3Credentials> {
+fn parse(text: &str, profile: &str) -> Result<(S3Credentials, Option<String>)> {
     let (mut values, mut applies) = (BTreeMap::new(), true);
     for (index, line) in text.lines().map(str::trim).enumerate() {
         if let Some(section) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
@@ -96,9 +125,9 @@ fn parse(text: &str, profile: &str) -> Result<S3Credentials> {
     })
 }
 
-fn collect(lookup: impl Fn(&str) -> Option<String>) -> Option<S3Credentials> {
+fn collect(lookup: impl Fn(&str) -> Option<String>) -> Option<(S3Credentials, Option<String>)> {
     let get = |name: &str| lookup(name).filter(|value| !value.is_empty());
-    Some(S3Credentials {
+    let credentials = S3Credentials {
         access_key_id: Secret(get("AWS_ACCESS_KEY_ID")?),
         secret_access_key: Secret(get("AWS_SECRET_ACCESS_KEY")?),
         session_token: Secret(get("AWS_SESSION_TOKEN").unwrap_or_default()),
@@ -106,7 +135,8 @@ fn collect(lookup: impl Fn(&str) -> Option<String>) -> Option<S3Credentials> {
             .or_else(|| get("AWS_DEFAULT_REGION"))
             .unwrap_or_default(),
         ca_certificate: String::new(),
-    })
+    };
+    Some((credentials, endpoint(lookup)))
 }
 
 #[cfg(test)]
@@ -122,13 +152,45 @@ mod tests {
     #[test]
     fn all_forms_of_a_file_read_the_same() {
         for text in FILES {
-            let read = parse(text, "default").unwrap();
+            let (read, _) = parse(text, "default").unwrap();
             assert_eq!(
                 [read.access_key_id.0, read.secret_access_key.0],
                 ["id", "hidden="]
             );
         }
         assert!(parse(FILES[2], "other").is_err());
+    }
+
+    #[test]
+    fn a_short_url_leads_to_the_configured_endpoint() {
+        let url = |given: &str, lines: &str| {
+            let (_, endpoint) = parse(&format!("{}\n{lines}", FILES[0]), "default").unwrap();
+            at_endpoint(given, endpoint).ok()
+        };
+        for (lines, expected) in [
+            ("", Some("s3://b/p")),
+            ("AWS_ENDPOINT_URL=https://a.test/", Some("s3:https://a.test/b/p")),
+            (
+                "endpoint_url = http://a.test:9000",
+                Some("s3:http://a.test:9000/b/p"),
+            ),
+            (
+                "AWS_ENDPOINT_URL=https://a.test\nAWS_ENDPOINT_URL_S3=https://s.test",
+                Some("s3:https://s.test/b/p"),
+            ),
+            (
+                "AWS_ENDPOINT_URL=https://a.test\nAWS_IGNORE_CONFIGURED_ENDPOINT_URLS=true",
+                Some("s3://b/p"),
+            ),
+            ("AWS_ENDPOINT_URL=https://a.test/bucket", None),
+            ("AWS_ENDPOINT_URL=a.test", None),
+        ] {
+            assert_eq!(url("s3://b/p", lines).as_deref(), expected, "{lines}");
+            assert_eq!(
+                url("s3:https://own.test/b", lines).unwrap(),
+                "s3:https://own.test/b"
+            );
+        }
     }
 
     #[test]

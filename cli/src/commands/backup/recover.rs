@@ -55,10 +55,11 @@ pub fn leaf() -> Leaf {
 
 async fn recover(s: &Session, m: &ArgMatches) -> Result<u8> {
     let option = |name| text(m, name).unwrap_or_default().to_owned();
+    let (url, credentials) = credentials::for_url(m, &option("url"))?;
     let request = RecoverRequest {
-        url: option("url"),
+        url,
         key: Secret(key_file::read("key", required(m, "key-file")?)?),
-        credentials: credentials::for_url(m, &option("url"))?.unwrap_or_default(),
+        credentials: credentials.unwrap_or_default(),
         snapshot: option("snapshot"),
         init: InitRequest {
             listen_addr: option("listen-addr"),

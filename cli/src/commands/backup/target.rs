@@ -210,7 +210,7 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
         required(m, "url")?,
         required(m, "key-file")?,
     );
-    let credentials = credentials::for_url(m, url)?;
+    let (url, credentials) = credentials::for_url(m, url)?;
     if is_absent(file) {
         ensure!(
             api::targets(s).await?.iter().all(|target| target.name != name),
@@ -224,7 +224,7 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     let request = AddTarget {
         name: name.into(),
-        url: url.into(),
+        url: url.clone(),
         key: Secret(key_file::read("key", file)?),
         credentials,
         default: on(m, "default"),
@@ -283,9 +283,13 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     let name = valid(required(m, "name")?)?;
     // Variables alone replace nothing: they may be set for another purpose.
     let has_credentials = on(m, "credentials-from-env") || credentials::has_options(m);
+    let (credentials, endpoint) = has_credentials.then(|| credentials::read(m)).transpose()?.unzip();
+    let endpoint = endpoint.unwrap_or_else(|| credentials::endpoint(credentials::variable));
     let request = UpdateTarget {
-        url: text(m, "url").map(str::to_owned),
-        credentials: has_credentials.then(|| credentials::read(m)).transpose()?,
+        url: text(m, "url")
+            .map(|url| credentials::at_endpoint(url, endpoint))
+            .transpose()?,
+        credentials,
         default: given(m, "default").then(|| on(m, "default")),
         append_only: given(m, "append-only").then(|| on(m, "append-only")),
         policy: policy(m)?,
