@@ -57,7 +57,7 @@ pub fn check(user: &User, runtime: &Path, cgroup_parent: &str, host: &dyn Host) 
     if !host.has_program("pasta") {
         found.push(problem(
             "pasta is not installed",
-            "run `sudo apt install passt` or `sudo dnf install passt`",
+            "run `sudo apt install passt` or `sudo dnf install passt`; on Ubuntu 22.04, which lacks it, install Debian 12's package",
         ));
     }
     if !host.is_writable(Path::new("/dev/net/tun")) {
