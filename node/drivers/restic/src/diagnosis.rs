@@ -44,7 +44,8 @@ const CAUSES: &[(FailureKind, &str, &[&str])] = &[
     (FailureKind::Target, "the bucket may be in another region; check the target's address, and set its --region",
         &["is wrong; expecting", "region is wrong", "region does not match", "using the specified endpoint", "moved permanently", "stat: 400 bad request"]),
     (FailureKind::TargetFull, "the target or this node's disk is full; free some space",
-        &["no space left", "quota exceeded", "cap exceeded", "minimum free d", "insufficient storage"]),
+        &["no space left", "quota exceeded", "storage cap exceeded", "minimum free d", "insufficient storage"]),
+    (FailureKind::Other, "the provider's cap on downloads or requests is reached; raise it in the account's settings", &["cap exceeded"]),
     (FailureKind::Target, "the target's certificate is not trusted; give the target its CA certificate", &["x509:"]),
     (FailureKind::Target, "the target is read-only", &["read-only file system"]),
     (FailureKind::Target, DOWN, &["dial tcp", "connection reset", "i/o timeout"]),
@@ -252,6 +253,22 @@ mod tests {
             );
             assert_eq!(error.kind == FailureKind::Damaged, advice == DAMAGED, "{error}");
         }
+    }
+
+    #[test]
+    fn a_cap_on_downloads_is_no_full_disk() {
+        let why = "Cannot download file, download bandwidth or transaction (Class B) cap exceeded.";
+        let error = failure(
+            1,
+            &format!("Load(<data/1>, 0, 0) returned error, retrying after 1s: {why}"),
+        );
+        assert_eq!(error.kind, FailureKind::Other);
+        assert!(
+            error.message.contains("cap on downloads") && error.message.contains(why),
+            "{error}"
+        );
+        let full = "Save(<data/1>) failed: Cannot upload files, storage cap exceeded.";
+        assert_eq!(failure(1, full).kind, FailureKind::TargetFull);
     }
 
     #[test]

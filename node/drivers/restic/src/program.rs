@@ -11,6 +11,8 @@ use std::time::Duration;
 
 #[derive(Clone)]
 pub struct Restic {
+    /// The program that `SHOAL_RESTIC` names. If it is missing, no other takes its place.
+    chosen: Option<PathBuf>,
     bundled: Option<PathBuf>,
     /// Runs if the release has no restic of its own.
     fallback: PathBuf,
@@ -27,6 +29,9 @@ pub struct Restic {
 impl Restic {
     pub fn new(tmp: PathBuf, proxies: [String; 3]) -> Self {
         Self {
+            chosen: std::env::var_os("SHOAL_RESTIC")
+                .filter(|path| !path.is_empty())
+                .map(PathBuf::from),
             bundled: std::env::current_exe().ok().and_then(|own| bundled_with(&own)),
             fallback: "restic".into(),
             tmp,
@@ -53,7 +58,7 @@ impl Restic {
 
     pub(crate) fn command(&self) -> Command {
         let bundled = self.bundled.as_ref().filter(|path| path.exists());
-        let mut command = Command::new(bundled.unwrap_or(&self.fallback));
+        let mut command = Command::new(self.chosen.as_ref().or(bundled).unwrap_or(&self.fallback));
         command.env_clear().current_dir("/").stdin(Stdio::null());
         for name in ["PATH", "SSL_CERT_FILE", "SSL_CERT_DIR"] {
             command.envs(std::env::var_os(name).map(|value| (name, value)));
@@ -93,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bundled_program_comes_before_the_path() {
+    fn the_chosen_program_comes_before_the_bundled_one_and_the_path() {
         let prefix = tempfile::tempdir().unwrap();
         let mut restic = Restic::new(prefix.path().into(), Default::default());
         // The kernel's name for a program that an upgrade has replaced.
@@ -103,6 +108,8 @@ mod tests {
         std::fs::create_dir_all(bundled.parent().unwrap()).unwrap();
         std::fs::write(&bundled, "").unwrap();
         assert_eq!(restic.command().get_program(), bundled);
+        restic.chosen = Some("/opt/restic".into());
+        assert_eq!(restic.command().get_program(), "/opt/restic");
     }
 
     #[tokio::test]
