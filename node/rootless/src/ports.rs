@@ -91,7 +91,11 @@ impl Relay for Ports {
     }
 
     fn open(&self, key: PortKey, owner: Owner, socket: OwnedFd) {
-        let forward = Forward { owner, target: None };
+        let forward = Forward {
+            owner,
+            target: None,
+            is_private: false,
+        };
         self.table.lock().insert(
             key,
             Port {
@@ -102,10 +106,15 @@ impl Relay for Ports {
         );
     }
 
-    fn set_target(&self, key: PortKey, target: Option<std::net::SocketAddr>) -> io::Result<()> {
+    fn set_target(
+        &self,
+        key: PortKey,
+        target: Option<std::net::SocketAddr>,
+        is_private: bool,
+    ) -> io::Result<()> {
         let mut table = self.table.lock();
         let port = table.get_mut(&key).ok_or(io::ErrorKind::NotFound)?;
-        port.forward.target = target;
+        (port.forward.target, port.forward.is_private) = (target, is_private);
         match self.call(&Request::Set(key, port.forward), Some(&port.socket)) {
             Ok(Reply::Failed(error)) => Err(io::Error::other(error)),
             // The next holder gets the whole table.

@@ -8,7 +8,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 
 /// A daemon replaces a holder of another version, which closes its connections. Raise it also for a fix in the holder.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 const MESSAGE_BYTES_MAX: usize = 8192;
 
 #[derive(Debug, Serialize, Deserialize)]

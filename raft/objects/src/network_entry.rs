@@ -68,6 +68,9 @@ pub struct ServiceEntry {
     pub local_first: Vec<(String, u16)>,
     /// The same of those whose tasks are told of the client by the PROXY protocol.
     pub proxied: Vec<(String, u16)>,
+    /// The same of those that only private addresses and the nodes may reach.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub private: Vec<(String, u16)>,
 }
 
 /// Another node, or this one.
@@ -78,7 +81,10 @@ pub struct PeerEntry {
     pub name: String,
     /// Where frames for its tasks are sent.
     pub addr: String,
-    /// The UDP port that they are sent to.
+    /// The other addresses of its host, from which it may send.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub other_addresses: Vec<std::net::Ipv4Addr>,
+    /// The UDP port that frames are sent to.
     pub port: u16,
     pub key: String,
     /// Its addresses, one for each network.

@@ -75,6 +75,8 @@ pub const REBALANCE: &str = "shoal.rebalance";
 pub const REBALANCE_DELAY: &str = "shoal.rebalance.delay";
 pub const LOCAL_FIRST: &str = "shoal.publish.local-first";
 pub const PROXY_PROTOCOL: &str = "shoal.publish.proxy-protocol";
+/// Service or container: the container's ports that are published only to private addresses, with commas between them.
+pub const PRIVATE_PORTS: &str = "shoal.publish.private";
 pub const SHARED_WITH: &str = "shoal.shared-with";
 pub const RESTART_UNHEALTHY: &str = "shoal.restart-unhealthy";
 pub const STACK_TAKEOVER: &str = "shoal.stack.takeover";

@@ -159,6 +159,8 @@ pub const ALL: &[Label] = &[
         "[a node prefers its own tasks](../reference/networks.md#published-ports-of-services): `all`, or ports such as `8080,53/udp`"),
     row(PROXY_PROTOCOL, SERVICE, Parsed, Deployer, ANY_BUILD,
         "[tasks get the client's address](../reference/networks.md#published-ports-of-services): `all`, or TCP ports"),
+    row(PRIVATE_PORTS, SERVICE_OR_CONTAINER, Parsed, Deployer, ANY_BUILD,
+        "[only private addresses reach these published ports](../reference/networks.md#private-ports): the container's numbers, such as `5432,6379`"),
     row(SHARED_WITH, &[Place::Network, Place::Secret, Place::Config, Place::Service], Parsed, Admin, ANY_BUILD,
         "[deployers of these stacks may use it](../reference/roles.md#sharing-with-a-stack), and their routes a [login service](../reference/https-routes.md#a-login-service): names with commas between them, or `*`"),
     row(NETWORK_OF, &[Place::ContainerSpec], Name, Deployer, NODES_5,

@@ -5,9 +5,11 @@ use crate::json::JsonExt;
 use crate::leaf::Leaf;
 use serde_json::{Value as Json, json};
 use shoal_api_types::ingress::IngressStatus;
+use shoal_api_types::labels::PRIVATE_PORTS;
 use std::collections::BTreeMap;
 
 const MODE: &str = "com.docker.network.bridge.gateway_mode_ipv";
+const PRIVATE: &str = "private addresses and the nodes";
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -61,16 +63,25 @@ pub fn leaf() -> Leaf {
     }
 }
 
+fn is_private(labels: &Json, target: &Json) -> bool {
+    let mut named = labels[PRIVATE_PORTS].text().split(',');
+    named.any(|port| port.trim().parse::<u64>().is_ok_and(|port| *target == port))
+}
+
 /// The ports that every node answers for a service. Those in host mode belong to a task's container.
 fn service_rows(service: &Json) -> impl Iterator<Item = Json> {
     let ports = service["Endpoint"]["Ports"].items();
     let ingress = ports.filter(|port| port["PublishMode"] != "host" && port["PublishedPort"].is_u64());
     ingress.map(|port| {
+        let by = match is_private(&service["Spec"]["Labels"], &port["TargetPort"]) {
+            true => PRIVATE,
+            false => "whoever reaches any node",
+        };
         json!({
             "Container": service["Spec"]["Name"],
             "Port": format!("{}/{}", port["TargetPort"], port["Protocol"].as_str().unwrap_or("tcp")),
             "At": format!("*:{}", port["PublishedPort"]),
-            "By": "whoever reaches any node",
+            "By": by,
             "Why": "published by a service on the ingress network",
         })
     })
@@ -115,13 +126,16 @@ fn rows(container: &Json, networks: &BTreeMap<&str, &Json>) -> Vec<Json> {
             format!("{ip}:{public}")
         };
         let (by, why) = match ip {
+            ip if ip.starts_with("127.") || ip == "::1" => {
+                ("this host alone".into(), "published on loopback".into())
+            }
+            _ if is_private(&container["Labels"], &port["PrivatePort"]) => {
+                (PRIVATE.into(), format!("published with {PRIVATE_PORTS}"))
+            }
             "0.0.0.0" | "::" => (
                 "whoever reaches this host".to_owned(),
                 "published on every address".to_owned(),
             ),
-            ip if ip.starts_with("127.") || ip == "::1" => {
-                ("this host alone".into(), "published on loopback".into())
-            }
             ip => (format!("whoever reaches {ip}"), format!("published on {ip}")),
         };
         // The container has no IPv6: the daemon takes the connection and passes it on.

@@ -3,7 +3,7 @@
 use crate::allocator::former;
 use crate::http;
 use crate::images::ahead;
-use crate::network_entries::{endpoint, health};
+use crate::network_entries::{endpoint, health, other_addresses};
 use crate::task::{is_desired, is_over, occupies};
 use shoal_raft_objects::{Event, NetworkId, Node, NodeId, Object, ServiceId, Task, TaskId};
 use shoal_raft_store::State;
@@ -191,6 +191,7 @@ fn same_peer(old: &Node, new: &Node) -> bool {
     old.attachments == new.attachments
         && old.fenced == new.fenced
         && old.data_path() == new.data_path()
+        && other_addresses(old) == other_addresses(new)
         && old.description.hostname == new.description.hostname
         && old.description.data_path_key == new.description.data_path_key
         && old.images_peer() == new.images_peer()

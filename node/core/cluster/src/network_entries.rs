@@ -235,6 +235,7 @@ impl Visible {
                 node: peer.id.clone(),
                 name: peer.description.hostname.clone(),
                 addr: peer.data_path().to_owned(),
+                other_addresses: other_addresses(peer),
                 port: self.port,
                 key: peer.description.data_path_key.clone(),
                 attachments,
@@ -247,6 +248,15 @@ impl Visible {
     fn service(&self, service: &Service, chosen: &ChosenPorts) -> Option<NetworkEntry> {
         service_entry(service, &self.networks, chosen)
     }
+}
+
+/// A node behind a floating address, or without root, sends from the address that its host's routes choose.
+pub(crate) fn other_addresses(node: &Node) -> Vec<std::net::Ipv4Addr> {
+    let all = node.description.underlay.iter().flat_map(|own| &own.addresses);
+    all.filter_map(|net| net.split('/').next())
+        .filter(|address| *address != node.data_path())
+        .filter_map(|address| address.parse().ok())
+        .collect()
 }
 
 /// Whether the balancers avoid the tasks of this node.
@@ -342,6 +352,7 @@ fn service_entry(
         hostname: container.map(|spec| spec.hostname.clone()).unwrap_or_default(),
         local_first: named(port_options::LOCAL_FIRST),
         proxied: named(port_options::PROXY_PROTOCOL),
+        private: port_options::private(service, &ports),
         service: service.id.clone(),
         name: service.spec.name.clone(),
         aliases: aliases.collect(),

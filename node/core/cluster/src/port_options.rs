@@ -6,9 +6,13 @@
 //!
 //! `shoal.publish.proxy-protocol`: whoever is connected by that port (TCP) is told to the task by a header of the PROXY
 //! protocol, version 2; the node that the client comes to is the task's peer.
+//!
+//! `shoal.publish.private` names the container's ports instead, because a published number may be chosen later.
 
 use crate::validate::{Invalid, invalid};
-use shoal_raft_objects::PortConfig;
+use shoal_api_types::labels::PRIVATE_PORTS;
+use shoal_node_core_network::private;
+use shoal_raft_objects::{PortConfig, Service};
 use std::collections::BTreeMap;
 
 pub const LOCAL_FIRST: &str = shoal_api_types::labels::LOCAL_FIRST;
@@ -25,6 +29,7 @@ enum Chosen {
 /// Refuses a label that names no ports, or ports that cannot have what it is for.
 pub fn check(labels: &BTreeMap<String, String>) -> Result<(), Invalid> {
     chosen(labels, LOCAL_FIRST)?;
+    private::targets(labels.get(PRIVATE_PORTS)).map_err(Invalid)?;
     if let Some(Chosen::Some(ports)) = chosen(labels, PROXY_PROTOCOL)?
         && let Some((protocol, port)) = ports.iter().find(|(protocol, _)| protocol != "tcp")
     {
@@ -47,6 +52,31 @@ pub fn named<'p>(
         Ok(Some(Chosen::Some(some))) => all.filter(|port| some.contains(port)).collect(),
         Ok(None) | Err(_) => Vec::new(),
     }
+}
+
+/// The private ones of `ports`, by protocol and published port. A port that is open only for the old tasks of an update keeps
+/// the previous spec's setting.
+pub(crate) fn private(service: &Service, ports: &[PortConfig]) -> Vec<(String, u16)> {
+    let is_private = |port: &&PortConfig| {
+        let previous = service.previous_spec.iter();
+        let previous = previous.filter(|_| !service.endpoint.ports.contains(port));
+        let mut labels = previous.map(|spec| &spec.labels).chain([&service.spec.labels]);
+        labels.any(|labels| {
+            private::targets(labels.get(PRIVATE_PORTS)).is_ok_and(|all| all.contains(&port.target_port))
+        })
+    };
+    let key = |port: &PortConfig| (protocol(&port.protocol).to_owned(), port.published_port);
+    ports.iter().filter(is_private).map(key).collect()
+}
+
+/// Whether a task that was created with the labels `own` cannot follow `wanted`. A port in host mode belongs to its container.
+pub fn needs_new_task(
+    ports: &[PortConfig],
+    wanted: &BTreeMap<String, String>,
+    own: &BTreeMap<String, String>,
+) -> bool {
+    ports.iter().any(|port| port.publish_mode == "host")
+        && wanted.get(PRIVATE_PORTS) != own.get(PRIVATE_PORTS)
 }
 
 fn chosen(labels: &BTreeMap<String, String>, label: &str) -> Result<Option<Chosen>, Invalid> {
@@ -82,6 +112,21 @@ mod tests {
 
     fn labels(label: &str, value: &str) -> BTreeMap<String, String> {
         [(label.to_owned(), value.to_owned())].into()
+    }
+
+    #[test]
+    fn a_port_that_an_update_removes_stays_private() {
+        let ports = [PortConfig {
+            target_port: 5432,
+            published_port: 15432,
+            ..Default::default()
+        }];
+        let mut service = Service::default();
+        service.spec.labels = labels(PRIVATE_PORTS, "5432");
+        service.previous_spec = Some(std::mem::take(&mut service.spec));
+        assert_eq!(private(&service, &ports), [("tcp".into(), 15432)]);
+        service.endpoint.ports = ports.to_vec();
+        assert_eq!(private(&service, &ports), []);
     }
 
     #[test]

@@ -5,9 +5,8 @@
 use crate::names::{hash, listed};
 use crate::stack::IMAGE_LABEL;
 use crate::{Cluster, Finding, Stack};
-use shoal_api_types::swarm::{STACK_INPUTS_MAX, ServiceSpec, run_options};
+use shoal_api_types::swarm::{STACK_INPUTS_MAX, ServiceSpec};
 use shoal_node_core_cluster::http;
-use shoal_node_core_host::task::unpublished_ports::is_store;
 use std::collections::BTreeSet;
 
 /// Begins the origin's digest in a record of [inputs](crate::inputs), whose other entries are hexadecimal.
@@ -166,23 +165,6 @@ fn is_database(spec: &ServiceSpec) -> bool {
     let mut mounts = containers.flat_map(|container| &container.mounts);
     DATABASES.iter().any(|name| image(spec).contains(*name))
         || mounts.any(|mount| DATA_PATHS.iter().any(|path| mount.target.starts_with(*path)))
-}
-
-/// The note for a database that publishes its port without an address, as files for a laptop do.
-pub(crate) fn exposure_note(spec: &ServiceSpec) -> Option<Finding> {
-    let settings = run_options::settings(&spec.task_template).unwrap_or_default();
-    let has_address = settings
-        .iter()
-        .any(|setting| setting.option.kind == run_options::Kind::PublishAddress);
-    let mut ports = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
-    let port = ports.find(|port| is_store(port.target_port))?.target_port;
-    (is_database(spec) && !has_address).then(|| {
-        let message = format!(
-            "the database's port {port} is published to everyone who can reach a node, and ufw or firewalld does not block it. \
-             Other services need no `ports`: remove the entry, or write 127.0.0.1:{port}:{port}"
-        );
-        Finding::new(&spec.name, message)
-    })
 }
 
 /// The note for a database whose login changes only in its variables. Its clients often have the same ones.

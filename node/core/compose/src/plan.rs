@@ -11,6 +11,7 @@ use shoal_api_types::labels::{VOLUME_LEAVE, http_needs_new_task};
 use shoal_api_types::swarm::{self as api, ServiceSpec};
 use shoal_node_core_cluster::data::protection;
 use shoal_node_core_cluster::node_loss::Policy;
+use shoal_node_core_cluster::port_options;
 use shoal_node_core_host::granted_folders;
 use shoal_node_core_schedule::cron;
 
@@ -93,7 +94,6 @@ fn make<'a>(
             .as_ref()
             .and_then(|old| crate::namesake::login_note(old, spec));
         findings.notes.extend(login);
-        findings.notes.extend(crate::namesake::exposure_note(spec));
         match protection::deploy(old.as_ref(), spec) {
             Ok(kept) => findings
                 .notes
@@ -159,6 +159,11 @@ fn make<'a>(
     plan
 }
 
+fn rebinds_ports(spec: &ServiceSpec, old: &ServiceSpec) -> bool {
+    let mut endpoint = spec.endpoint_spec.iter();
+    endpoint.any(|own| port_options::needs_new_task(&own.ports, &spec.labels, &old.labels))
+}
+
 fn step<'a>(
     service: &'a Service,
     mut spec: ServiceSpec,
@@ -214,6 +219,7 @@ fn step<'a>(
         _ if spec.mode.is_job() && (exhausted || count(TEMPLATE) + count("Mode.") > 0) => Action::RunAgain,
         _ if exhausted || http_needs_new_task(&spec.labels, &old.spec.labels) => Action::Restart,
         _ if !spec.mode.is_job() && policy.needs_new_task(Policy::of(&old.spec)) => Action::Restart,
+        _ if !spec.mode.is_job() && rebinds_ports(&spec, &old.spec) => Action::Restart,
         (_, 0) => Action::Update,
         (_, all) if all == count("TaskTemplate.Placement.") => Action::Relocate,
         _ => Action::Restart,

@@ -2,11 +2,13 @@
 
 use shoal_api_types::swarm::run_options::{self, Kind, publish_address};
 use shoal_node_core_cluster::http;
-use shoal_raft_objects::labels::{HTTP_ALLOW, HTTP_AUTH, HttpRoute, http_port, is_private_name};
+use shoal_node_core_cluster::http::unguarded::{
+    bypasses, foreign_middleware, traefik_allow_list, traefik_labels, traefik_login,
+};
+use shoal_raft_objects::labels::{HTTP_ALLOW, HTTP_AUTH, HttpRoute, is_private_name};
 use shoal_raft_objects::{PortConfig, ServiceSpec};
 use std::collections::BTreeSet;
 
-const TRAEFIK: &str = "traefik.";
 /// The characters of a user's label that a warning repeats.
 const SHOWN_MAX: usize = 100;
 /// A part of a Traefik label's key, and our key for the same job.
@@ -36,20 +38,9 @@ pub(crate) fn of(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Vec<String> {
     unapplied.chain(unguarded_port(spec, &own)).chain(new).collect()
 }
 
-/// Only a node can find the port of a route that names none, so every published port may be that one.
 fn unguarded_port(spec: &ServiceSpec, routes: &[HttpRoute]) -> Option<String> {
-    let usual = http_port(&spec.labels).ok().flatten();
-    let is_guarded = |target: u16| {
-        let mut guarded = routes
-            .iter()
-            .filter(|route| route.is_forwarded() && route.is_guarded());
-        guarded.any(|route| route.port.or(usual).is_none_or(|port| port == target))
-    };
-    let port = spec.endpoint_spec.as_ref()?.ports.iter().find(|port| {
-        matches!(port.protocol.as_str(), "" | "tcp")
-            && is_guarded(port.target_port)
-            && !is_on_loopback(spec, port)
-    })?;
+    let mut ports = spec.endpoint_spec.as_ref()?.ports.iter();
+    let port = ports.find(|port| bypasses(spec, routes, port) && !is_on_loopback(spec, port))?;
     Some(format!(
         "the container's port {} is published, and {HTTP_AUTH} and {HTTP_ALLOW} do not guard a published port: \
          if it serves the guarded pages, remove it from the service's ports",
@@ -68,25 +59,7 @@ fn is_on_loopback(spec: &ServiceSpec, port: &PortConfig) -> bool {
     addresses.peek().is_some() && addresses.all(|(address, _)| address.is_loopback())
 }
 
-/// Each key as it is written and in lower case, with its value.
-fn traefik_labels(spec: &ServiceSpec) -> impl Iterator<Item = (&String, String, &String)> {
-    let containers = spec.task_template.container_spec.iter();
-    let all = spec
-        .labels
-        .iter()
-        .chain(containers.flat_map(|container| &container.labels));
-    all.filter(|(key, _)| {
-        key.get(..TRAEFIK.len())
-            .is_some_and(|start| start.eq_ignore_ascii_case(TRAEFIK))
-    })
-    .map(|(key, value)| (key, key.to_ascii_lowercase(), value))
-}
-
 fn traefik_guards(spec: &ServiceSpec, routes: &[HttpRoute]) -> Vec<String> {
-    let find = |parts: &[&str]| {
-        let mut labels = traefik_labels(spec);
-        labels.find_map(|(key, lower, _)| parts.iter().any(|part| lower.contains(part)).then_some(key))
-    };
     let warning = |key: Option<&String>, is_set: fn(&HttpRoute) -> bool, what: &str, ours: &str| {
         let key = key?;
         Some(match routes.iter().any(is_set) {
@@ -98,8 +71,7 @@ fn traefik_guards(spec: &ServiceSpec, routes: &[HttpRoute]) -> Vec<String> {
             ),
         })
     };
-    let login = find(&[".basicauth.", ".digestauth.", ".forwardauth.", ".auth."]);
-    let list = find(&[".ipallowlist.", ".ipwhitelist.", ".whitelist."]);
+    let (login, list) = (traefik_login(spec), traefik_allow_list(spec));
     let mut all = Vec::from_iter(warning(
         login,
         |route| route.rules.login.is_some(),
@@ -119,26 +91,6 @@ fn traefik_guards(spec: &ServiceSpec, routes: &[HttpRoute]) -> Vec<String> {
         )
     }));
     all
-}
-
-/// Those that a router uses and that another service or a file defines, as is usual for logins.
-fn foreign_middleware(spec: &ServiceSpec) -> Option<String> {
-    let own: BTreeSet<_> = traefik_labels(spec)
-        .filter_map(|(_, key, _)| {
-            Some(
-                key.strip_prefix("traefik.http.middlewares.")?
-                    .split('.')
-                    .next()?
-                    .to_owned(),
-            )
-        })
-        .collect();
-    let lists = traefik_labels(spec).filter(|(_, key, _)| key.ends_with(".middlewares"));
-    let used = lists.flat_map(|(_, _, list)| list.split(',').map(str::trim));
-    let is_foreign =
-        |name: &&str| !own.contains(&name.split('@').next().unwrap_or_default().to_ascii_lowercase());
-    let names = BTreeSet::from_iter(used.filter(|name| !name.is_empty()).filter(is_foreign));
-    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }
 
 fn other_traefik_labels(spec: &ServiceSpec) -> Option<String> {

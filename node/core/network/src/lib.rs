@@ -11,6 +11,7 @@ pub mod ipam;
 pub mod netplan;
 pub mod orphans;
 pub mod overlay;
+pub mod private;
 pub mod resolvconf;
 pub mod underlay;
 pub mod visits;

@@ -51,6 +51,8 @@ pub struct PortGuard {
     protocol: Protocol,
     address: SocketAddr,
     by: By,
+    /// From the next [`PortGuard::lead_to`] on, the relay of a rootless daemon admits only private addresses.
+    pub is_private: bool,
 }
 
 #[derive(Debug)]
@@ -221,6 +223,7 @@ impl Ports {
                     protocol,
                     address,
                     by,
+                    is_private: false,
                 })
             }
             Err(e) => {
@@ -251,7 +254,7 @@ impl PortGuard {
     pub fn lead_to(&mut self, target: Option<SocketAddr>) -> Result<()> {
         if let (By::Relay(key), Some(relay)) = (&self.by, relay()) {
             return relay
-                .set_target(*key, target)
+                .set_target(*key, target, self.is_private)
                 .map_err(|e| Error::io(format!("relay port {}", self.address), e));
         }
         if (self.address.is_ipv4() && !*crate::wsl::MAY_BE_MIRRORED) || self.protocol == Protocol::Sctp {

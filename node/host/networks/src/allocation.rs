@@ -5,7 +5,7 @@ use crate::cleanup::Cleanup;
 use crate::driver::Driver;
 use crate::endpoint::{Attach, Endpoint, Published, default_routes};
 use crate::names::ResolverView;
-use crate::ports::{check_descriptors, host_addresses, wanted_ports};
+use crate::ports::{check_descriptors, host_addresses, private_targets, wanted_ports};
 use crate::record::{Record, new_id};
 use crate::request::EndpointRequest;
 use crate::table::NetworkTable;
@@ -242,6 +242,7 @@ impl NetworkTable {
         let userland_proxy = self.inner.config.userland_proxy && has_v6();
         let may_proxy = userland_proxy && on_v4.is_some() && on_v6.is_none() && !routed(false);
         let binding = on_v4.as_ref().and_then(|(_, options)| options.host_binding);
+        let private = private_targets(c)?;
         let mut wanted = wanted_ports(c)?;
         // Fixed ports come first, then ranges, so that an ephemeral port cannot take a fixed one.
         wanted.sort_by_key(|(_, _, _, first, last)| (*first == 0, last - first));
@@ -267,6 +268,7 @@ impl NetworkTable {
                     host_port,
                     container_port,
                     v6: ip.is_ipv6(),
+                    is_private: private.contains(&container_port),
                 });
             };
             open.into_iter().for_each(|ip| push(ip, 0));
@@ -402,12 +404,13 @@ impl NetworkTable {
                 let key = (Protocol::parse(&p.protocol), p.host_address(), p.host_port);
                 targets
                     .entry(key)
-                    .or_insert(SocketAddr::new(ip.address, p.container_port));
+                    .or_insert((SocketAddr::new(ip.address, p.container_port), p.is_private));
             }
         }
         for guard in guards {
             let key = (Some(guard.protocol()), Some(guard.address().ip()), guard.port());
-            let target = targets.get(&key).copied();
+            let (target, is_private) = targets.get(&key).copied().unzip();
+            guard.is_private = is_private == Some(true);
             if let Err(error) = guard.lead_to(target) {
                 tracing::warn!(port = guard.port(), %error, "could not start the proxy of a published port");
             }

@@ -90,6 +90,8 @@ pub struct Published {
     pub host_port: u16,
     pub container_port: u16,
     pub v6: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_private: bool,
 }
 
 impl EndpointIp {

@@ -3,8 +3,10 @@
 use crate::request::EndpointRequest;
 use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
+use shoal_api_types::labels::PRIVATE_PORTS;
 use shoal_node_core_host::ports;
 use shoal_node_core_network::netplan::{Mode, Protocol};
+use shoal_node_core_network::private;
 use shoal_node_drivers_network::{HostPort, Ports};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -74,6 +76,11 @@ pub(crate) fn wanted_ports(c: EndpointRequest<'_>) -> Result<Vec<Wanted>> {
         }
     }
     Ok(out)
+}
+
+/// The container's ports that only private addresses may reach.
+pub(crate) fn private_targets(c: EndpointRequest<'_>) -> Result<BTreeSet<u16>> {
+    private::targets(c.config.labels.get(PRIVATE_PORTS)).map_err(Error::invalid)
 }
 
 /// Refuses ports whose `sockets` would leave the daemon without file descriptors, before any is opened.

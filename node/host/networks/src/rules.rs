@@ -4,6 +4,7 @@ use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_host::ports;
 use shoal_node_core_network::netplan::{self, Linked, Mode, Protocol};
+use shoal_node_core_network::private::PrivatePorts;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
@@ -98,6 +99,14 @@ impl NetworkTable {
                 e.plan(|v6| mode(bridge, v6).unwrap_or_default())
             })
             .collect();
-        netplan::plan(&bridges, &endpoints).map_err(Error::internal)
+        let mut plan = netplan::plan(&bridges, &endpoints).map_err(Error::internal)?;
+        // With the ports that only the userland proxy serves.
+        let all = state.allocations.values().flat_map(|held| &held.endpoints);
+        let private = all
+            .flat_map(|endpoint| &endpoint.published)
+            .filter(|port| port.is_private && port.host_port != 0)
+            .filter_map(|port| Some((Protocol::parse(&port.protocol)?, port.host_port)));
+        plan.rules.private = PrivatePorts::new(private.collect(), &self.inner.overlay.members.lock());
+        Ok(plan)
     }
 }

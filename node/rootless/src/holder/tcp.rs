@@ -4,8 +4,8 @@ use super::connect::{self, Port, RETRY_DELAY};
 use parking_lot::Mutex;
 use rustix::net::{self, Shutdown, SocketFlags, SocketType, sockopt};
 use rustix::pipe::{PipeFlags, SpliceFlags, fcntl_setpipe_size, pipe_with, splice};
+use shoal_node_drivers_network::rootless::Forward;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,9 +48,9 @@ pub async fn serve(port: Arc<Port>) {
             tokio::time::sleep(RETRY_DELAY).await;
             continue;
         };
-        let target = port.forward().target;
+        let forward = port.forward();
         shoal_node_spawn::spawn(async move {
-            if relay(&mut client, target).await.is_err() {
+            if relay(&mut client, forward).await.is_err() {
                 reset(&client);
             }
             drop(slot);
@@ -58,12 +58,10 @@ pub async fn serve(port: Arc<Port>) {
     }
 }
 
-async fn relay(client: &mut TcpStream, target: Option<SocketAddr>) -> io::Result<()> {
-    let socket = connect::start(
-        SocketType::STREAM,
-        client.peer_addr()?.ip(),
-        target.ok_or(ErrorKind::NotConnected)?,
-    )?;
+async fn relay(client: &mut TcpStream, forward: Forward) -> io::Result<()> {
+    let address = client.peer_addr()?.ip();
+    let target = forward.target_for(address).ok_or(ErrorKind::NotConnected)?;
+    let socket = connect::start(SocketType::STREAM, address, target)?;
     let mut server = TcpStream::from_std(socket.into())?;
     server.set_nodelay(true)?;
     tokio::time::timeout(CONNECT_TIMEOUT, server.writable()).await??;

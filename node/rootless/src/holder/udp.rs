@@ -87,7 +87,7 @@ pub async fn serve(port: Arc<Port>) {
 
 fn flow_of(flows: &mut HashMap<Client, Entry>, port: &Arc<Port>, mut client: Client) -> Option<Arc<Flow>> {
     let forward = port.forward();
-    let target = forward.target?;
+    let target = forward.target_for(client.address.ip())?;
     if forward.owner == Owner::DataPath {
         // VXLAN varies its source port, and never replies to it.
         client.address.set_port(0);

@@ -5,6 +5,7 @@ mod claims;
 pub mod guards;
 mod handover;
 mod proxies;
+pub mod unguarded;
 
 pub use backends::{backend, port};
 pub(crate) use backends::{is_outdated, still_using};

@@ -20,6 +20,9 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     if !target_ports::suits(task, &allocator::ports_of(service)) || crate::http::is_outdated(service, task) {
         return true;
     }
+    if crate::port_options::needs_new_task(&task.ports, &service.spec.labels, &task.service.labels) {
+        return true;
+    }
     // It would wait for ever for a port or route that the service no longer has.
     if task.status.state < TaskState::Running
         && (task.ports != allocator::ports_of(service)

@@ -7,9 +7,11 @@ mod build;
 mod container;
 mod contents;
 mod deploy;
+mod guards;
 mod mounts;
 mod networks;
 mod notes;
+mod ports;
 mod routes;
 mod run_options;
 mod service;
@@ -120,6 +122,7 @@ pub fn translate(
     }
     mounts::read_declared(&project);
     notes::add(&project, &stack.services);
+    ports::add_notes(&project, &services);
     crate::subnets::size(&mut stack, nodes.len());
     if let Err(cycle) = sort_by_dependencies(&mut stack.services, |service| &service.spec)
         && let Some(first) = stack

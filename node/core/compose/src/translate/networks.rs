@@ -1,25 +1,23 @@
-//! Networks, a service's names on them, and its published ports.
+//! Networks, and a service's names on them.
 
-use super::run_options::Options;
 use super::{Project, shared_network, typed, unless_empty};
 use crate::Network;
 use crate::reader::Entry;
 use serde_json::{Value as Json, json};
 use shoal_api_types::labels::{ADDRESSES, EXPOSE, RESERVED_ADDRESSES};
 use shoal_api_types::network::NetworkCreateRequest;
-use shoal_api_types::swarm::{ContainerSpec, EndpointSpec, NetworkAttachmentConfig, PortConfig, ServiceSpec};
+use shoal_api_types::swarm::{ContainerSpec, NetworkAttachmentConfig, ServiceSpec};
 use shoal_node_core_cluster::validate;
 use shoal_node_core_host::labels::{self, Place};
 use shoal_node_core_host::ports::parse_exposed;
 use shoal_raft_objects::NetworkSpec;
 use shoal_raft_objects::network::{OVERLAY, PREDEFINED};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(super) const NO_FIXED_ADDRESS: &str =
     "the cluster chooses it for each task: remove this, and use ipv4_address or the service's name";
 const BRIDGE_OPTIONS: &str = "com.docker.network.bridge.";
-const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
 
 pub(super) fn declared(project: &Project<'_>) -> Vec<Network> {
     let all = project.root.get("networks").entries().into_iter();
@@ -261,86 +259,4 @@ fn exposed_port(item: &Entry<'_>) -> Option<String> {
         let port = text.rsplit(':').next()?;
         parse_exposed(port).is_ok().then(|| port.to_owned())
     })
-}
-
-pub(super) fn endpoint(project: &Project<'_>, service: &Entry<'_>, options: &mut Options) -> EndpointSpec {
-    let default_address = service
-        .get("networks")
-        .entries()
-        .into_iter()
-        .find_map(|(key, _)| {
-            let option = project
-                .root
-                .get("networks")
-                .get(key)
-                .get("driver_opts")
-                .get(HOST_BINDING);
-            option.parse("an IP address", |text| text.parse::<IpAddr>().ok())
-        });
-    let mut ports = Vec::new();
-    match service.get("network_mode").text() {
-        Some("host" | "none") => service.skip_keys("ports", "nothing is forwarded in this network_mode"),
-        _ => ports.extend(
-            service
-                .get("ports")
-                .items()
-                .iter()
-                .map(|entry| port(entry, default_address, options)),
-        ),
-    }
-    ports.sort_by_key(|port| port.published_port);
-    // A port is listed once for each of its addresses.
-    let mut seen = BTreeSet::new();
-    ports.retain(|port| seen.insert(port.clone()));
-    EndpointSpec {
-        mode: service
-            .at("deploy.endpoint_mode")
-            .one_of(&["vip", "dnsrr"])
-            .unwrap_or_default()
-            .into(),
-        ports,
-    }
-}
-
-fn port(entry: &Entry<'_>, default_address: Option<IpAddr>, options: &mut Options) -> PortConfig {
-    entry.skip_keys("app_protocol", "ports are forwarded whatever they carry");
-    let published = entry.get("published");
-    let first = published.parse("a port number", |text| match text.split_once('-') {
-        Some((first, _)) => {
-            published.note(format!("all replicas share one port, {first}"));
-            first.parse().ok()
-        }
-        None => text.parse().ok(),
-    });
-    let mut port = PortConfig {
-        name: entry.get("name").text().unwrap_or_default().into(),
-        protocol: entry.get("protocol").text().unwrap_or_default().to_lowercase(),
-        target_port: entry
-            .get("target")
-            .parse("a port number", |text| text.parse().ok())
-            .unwrap_or(0),
-        published_port: first.unwrap_or(0),
-        publish_mode: entry
-            .get("mode")
-            .one_of(&["ingress", "host"])
-            .unwrap_or_default()
-            .into(),
-    };
-    let address = entry
-        .get("host_ip")
-        .parse("an IP address", |text| text.parse::<IpAddr>().ok());
-    // The routing mesh listens on all addresses, so it would expose a port that is meant for one.
-    if let Some(address) = address
-        .or(default_address)
-        .filter(|address| !address.is_unspecified())
-    {
-        if port.publish_mode != "host" {
-            entry.get("host_ip").note(format!(
-                "the port is published on {address} only of nodes that run a task"
-            ));
-        }
-        port.publish_mode = "host".into();
-        options.add("publish-address", SocketAddr::new(address, port.published_port));
-    }
-    port
 }

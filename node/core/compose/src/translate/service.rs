@@ -65,7 +65,7 @@ pub(super) fn translate(
     let mut spec = deploy::translate(project, key, entry);
     let mut container = container::translate(project, entry, &image);
     let mut options = run_options::translate(project, entry, &mut container);
-    spec.endpoint_spec = Some(networks::endpoint(project, entry, &mut options));
+    super::ports::translate(project, entry, &mut spec, &mut options);
     networks::add_labels(project, entry, &mut spec, &mut container);
     options.add_to(&mut container.labels);
     contents::attach_declared(project, entry, &mut container);
@@ -82,6 +82,7 @@ pub(super) fn translate(
     super::routes::name_objects(project, &mut spec);
     defaults::complete(&mut spec);
     check(entry, &spec);
+    super::guards::check(project, entry, &spec);
     Service {
         key: key.into(),
         spec,

@@ -1,6 +1,7 @@
 //! Projects in Compose's resolved form, on a cluster of the nodes `a` and `b`.
 
 mod differences;
+mod exposure;
 mod first_run;
 mod history;
 mod inputs;

@@ -389,25 +389,3 @@ fn a_run_is_beside_the_data_and_serves_nothing() {
     cluster.services.push(from_value(json!({"Spec": run})).unwrap());
     assert_eq!(cluster.services_of("p").count(), 1);
 }
-
-#[test]
-fn a_database_that_everyone_can_reach_gets_a_note() {
-    for (image, port, is_noted) in [
-        ("postgres", "target: 5432, published: 5432", true),
-        ("redis", "target: 6379", true),
-        (
-            "postgres",
-            "target: 5432, published: 5432, host_ip: 127.0.0.1",
-            false,
-        ),
-        ("mongo-express", "target: 8081, published: 8081", false),
-    ] {
-        let stack = stack(&format!("db: {{image: {image}, ports: [{{{port}}}]}}"));
-        let notes = text(&plan(&stack, &cluster(), &[], false).findings.notes);
-        assert_eq!(
-            notes.contains("published to everyone"),
-            is_noted,
-            "{port}: {notes}"
-        );
-    }
-}

@@ -136,6 +136,7 @@ pub struct Rules {
     pub published: BTreeSet<Published>,
     pub open: BTreeSet<Open>,
     pub linked: BTreeSet<Linked>,
+    pub private: crate::private::PrivatePorts,
     pub between_others: BetweenOthers,
     /// Bridges of a dockerd on this host. Its containers are exempt from `between_others`.
     pub docker_bridges: BTreeSet<String>,
@@ -203,6 +204,7 @@ impl Rules {
             chains: self.bridges != wanted.bridges
                 || self.open != wanted.open
                 || self.linked != wanted.linked
+                || self.private != wanted.private
                 || self.between_others != wanted.between_others
                 || self.docker_bridges != wanted.docker_bridges,
             add: wanted.published.difference(&self.published).copied().collect(),

@@ -26,6 +26,7 @@ pub(super) struct Entries {
     pub addresses: BTreeMap<(String, Vip), BTreeSet<Target>>,
     pub ports: BTreeMap<Vip, BTreeSet<Target>>,
     pub relayed: BTreeMap<Vip, BTreeSet<Target>>,
+    pub private_ports: BTreeMap<(Protocol, u16), ()>,
     /// Where ports of SCTP lead.
     pub associations: BTreeMap<Target, ()>,
     pub names: BTreeMap<(String, String, Claim), ()>,
@@ -73,6 +74,7 @@ impl Entries {
             all(&mut self.addresses, others.addresses),
             all(&mut self.ports, others.ports),
             all(&mut self.relayed, others.relayed),
+            all(&mut self.private_ports, others.private_ports),
             all(&mut self.associations, others.associations),
             all(&mut self.names, others.names),
             all(&mut self.reverse, others.reverse),
@@ -179,6 +181,9 @@ impl Entries {
             };
             let (number, published) = (protocol.number(), port.published_port);
             let named = |ports: &[(String, u16)]| ports.contains(&(port.protocol.clone(), published));
+            if named(&service.private) {
+                self.private_ports.insert((protocol, published), ());
+            }
             let targets = match named(&service.local_first) && !here.is_empty() {
                 true => &here,
                 false => &live,

@@ -140,6 +140,7 @@ fn service_of(n: u8, vip: bool, front: bool, local: bool, proxied: bool, ports: 
             .collect(),
         local_first: if local { vec![tcp(first)] } else { Vec::new() },
         proxied: if proxied { vec![tcp(first + 1)] } else { Vec::new() },
+        private: if proxied { vec![tcp(first)] } else { Vec::new() },
     })
 }
 

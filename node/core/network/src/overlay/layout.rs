@@ -37,7 +37,7 @@ pub struct Changes {
     pub routes: BTreeSet<IpAddr>,
     pub near: BTreeSet<IpAddr>,
     pub ports: BTreeSet<Vip>,
-    /// Some of the ports that this node itself accepts connections by, or where ports of SCTP lead.
+    /// Some of the ports that this node itself accepts connections by, which ports are private, or where ports of SCTP lead.
     pub special: bool,
     pub addresses: BTreeMap<String, BTreeSet<Vip>>,
     pub names: BTreeMap<String, BTreeSet<String>>,
@@ -313,6 +313,13 @@ impl Layout {
         alone &= replace_in_map(plan, before.relayed, after.relayed, relayed, |_| {
             changes.special = true
         });
+        alone &= replace_in_map(
+            plan,
+            before.private_ports,
+            after.private_ports,
+            |plan, port| Some((&mut plan.private_ports, *port)),
+            |_| changes.special = true,
+        );
         let differs = |target: &Target| {
             before.associations.contains_key(target) != after.associations.contains_key(target)
         };

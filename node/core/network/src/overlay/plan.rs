@@ -6,10 +6,11 @@ use super::known::Known;
 use super::link_names;
 use super::mtu::Mtu;
 use super::tunnel::{self, Tunnel, read_key, tunnel_name};
+use crate::netplan::Protocol;
 use ipnet::{Ipv4Net, Ipv6Net};
 use shoal_raft_objects::network::{mac_of, six};
 use shoal_raft_objects::{Attachment, Network, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
@@ -77,6 +78,10 @@ pub struct OverlayPlan {
     /// While there is an encrypted network.
     pub tunnel: Option<Tunnel>,
     pub fenced: Vec<Fenced>,
+    /// The addresses from which the nodes send, including this one.
+    pub members: Arc<BTreeSet<Ipv4Addr>>,
+    /// The ports of the ingress network that are [private](crate::private).
+    pub private_ports: BTreeMap<(Protocol, u16), ()>,
     pub problems: BTreeMap<String, Problem>,
 }
 
@@ -147,6 +152,11 @@ pub(super) fn frame(sid: &str, me: &NodeId, known: Known<'_>) -> OverlayPlan {
             }
         }
     }
+    let addresses = known.peers().flat_map(|peer| {
+        let others = peer.other_addresses.iter().copied();
+        others.chain(peer.addr.parse().ok())
+    });
+    plan.members = Arc::new(addresses.collect());
     plan.tunnel = tunnel::of(sid, me, plan.segments.values().map(Arc::as_ref), known);
     plan
 }

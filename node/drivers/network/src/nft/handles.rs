@@ -19,7 +19,11 @@ pub(super) struct Handles(HashMap<(String, String), Vec<u64>>);
 impl Handles {
     /// Returns the handles of `written` if these are exactly the rules of `wanted`, in an order that has the same effect.
     pub fn verify(written: Vec<WrittenRule>, wanted: &Rules) -> Option<Handles> {
-        let mut groups = vec![(0, ruleset::published()), (2, ruleset::between_others(wanted))];
+        let mut groups = vec![
+            (0, ruleset::published()),
+            (2, ruleset::between_others(wanted)),
+            (0, ruleset::private_ports(wanted)),
+        ];
         for name in wanted.bridges.keys() {
             let list = ruleset::of_bridge(wanted, name);
             groups.extend([(0, list.towards), (1, list.rest)]);
@@ -65,6 +69,10 @@ impl Handles {
             last.extend(is.rest);
         }
         last.extend(ruleset::between_others(wanted));
+        if before.private != wanted.private {
+            old.extend(ruleset::private_ports(before));
+            last.extend(ruleset::private_ports(wanted));
+        }
         if first.len() + last.len() > ECHOED_RULES_MAX {
             return None;
         }

@@ -8,6 +8,7 @@ mod elements;
 mod handles;
 mod message;
 mod orphans;
+pub(crate) mod private;
 mod resolver;
 mod ruleset;
 mod user;

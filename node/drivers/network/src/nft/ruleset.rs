@@ -3,6 +3,7 @@
 //! ```text
 //!   prerouting  raw      what comes over a bridge for 127.0.0.0/8 is dropped: route_localnet would let it in. What comes
 //!                        from elsewhere for a container's own address is dropped, whatever is published
+//!   prerouting  dstnat   public addresses are kept from private ports
 //!   prerouting  dstnat   clients that cannot get a reply are recorded
 //!   prerouting  dstnat ┐ for the host itself and in a map of published ports: to the container
 //!   output      dstnat ┘
@@ -18,6 +19,7 @@ use ipnet::IpNet;
 use shoal_node_core_network::netplan::{BridgeRules, Mode, Rules};
 
 use super::elements::MAPS;
+use super::private;
 use crate::expression::{Expressions, Verdict};
 use crate::links::CONTAINERS_GROUP;
 
@@ -49,6 +51,12 @@ pub(super) const CHAINS: &[Chain] = &[
         kind: "filter",
         hook: HOOK_PREROUTING,
         priority: -300,
+    },
+    Chain {
+        name: private::CHAIN,
+        kind: "nat",
+        hook: HOOK_PREROUTING,
+        priority: private::PRIORITY,
     },
     // Before the ingress table, whose redirects end the NAT chains.
     Chain {
@@ -123,7 +131,16 @@ pub(super) fn rules(wanted: &Rules) -> Vec<Rule> {
     }
     all.extend(rest);
     all.extend(between_others(wanted));
+    all.extend(private_ports(wanted));
     all
+}
+
+pub(super) fn private_ports(wanted: &Rules) -> Vec<Rule> {
+    let mut list = List::default();
+    for (what, rule) in private::rules(&wanted.private) {
+        list.add(private::CHAIN, what, rule);
+    }
+    list.rules
 }
 
 /// The rules that look up published ports and clamp segment sizes. They never change.

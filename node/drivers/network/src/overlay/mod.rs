@@ -37,6 +37,7 @@ use std::os::fd::OwnedFd;
 
 use parking_lot::Mutex;
 use shoal_node_core_network::overlay::{Key, OverlayPlan, link_prefixes};
+use shoal_node_core_network::private::PrivatePorts;
 
 use crate::error::{Error, Result};
 use crate::expression::address;
@@ -246,13 +247,14 @@ impl Overlays {
             walk.routes(plan, ingress, index);
         }
         walk.rules(ingress);
+        let private = PrivatePorts::new(plan.private_ports.keys().copied().collect(), &plan.members);
         let rules = ingress.map(|ingress| {
             let kept = self.sockets.lock().survey(plan, ingress);
             let mut relays = self.relays.lock();
             let balance = walk.relays(ingress, &mut relays);
             let counts = &mut self.tables.lock().counts;
             counts.take_up(&balance);
-            ruleset::ingress(ingress, &balance, counts, &kept)
+            ruleset::ingress(ingress, &balance, counts, &kept, &private)
         });
         if ingress.is_none() {
             self.relays.lock().end();
@@ -261,7 +263,9 @@ impl Overlays {
         let written = walk.table(&self.tables, rules.as_ref(), recheck);
         if change {
             // Without the rules a client would wait at a socket that never accepts.
-            self.sockets.lock().converge(ingress.filter(|_| written));
+            self.sockets
+                .lock()
+                .converge(ingress.filter(|_| written), private.ports);
         }
         if let Some(ingress) = ingress.filter(|_| change && walk.found.len() > before) {
             follow::to_targets(ingress.balance.iter());

@@ -8,9 +8,11 @@ use std::net::Ipv4Addr;
 use shoal_node_core_network::netplan::Protocol;
 use shoal_node_core_network::overlay::host_ports::Kept;
 use shoal_node_core_network::overlay::{Balance, Fenced, Ingress, OverlayPlan, Tunnel, Vip};
+use shoal_node_core_network::private::PrivatePorts;
 
 use super::maps::{Counts, Keys, balance_sets, idle_name, table_name};
 use crate::expression::{Direction, Expressions, Verdict};
+use crate::nft::private;
 
 pub(crate) const PREROUTING: u32 = 0;
 const INPUT: u32 = 1;
@@ -97,6 +99,7 @@ pub(super) fn ingress(
     balance: &Balance,
     counts: &Counts,
     kept: &BTreeSet<Kept>,
+    private_ports: &PrivatePorts,
 ) -> Ruleset {
     let bridge = &ingress.bridge;
     let mut sets = balance_sets(balance, counts, Keys::Ports, false);
@@ -164,7 +167,16 @@ pub(super) fn ingress(
     if *crate::wsl::MAY_BE_MIRRORED {
         arriving.insert(0, new().source_loopback().verdict(Verdict::Accept).finish());
     }
+    let mut restricted = Vec::from_iter(
+        private::rules(private_ports)
+            .into_iter()
+            .map(|(_, rule)| rule.finish()),
+    );
+    if !restricted.is_empty() {
+        restricted.splice(..0, kept.iter().map(leave_to_host));
+    }
     let mut chains = vec![
+        Chain::new(private::CHAIN, "nat", (PREROUTING, private::PRIORITY), restricted),
         // A client may have two connections from one port, to two nodes, that lead to one task: for the task they would be
         // one. Connections are told apart by the node that they came in by, and the second one gets another port.
         Chain::new(

@@ -26,6 +26,7 @@ pub(super) struct Sockets {
     kept: BTreeSet<Kept>,
     /// These get no socket, which would keep the host's server from starting again.
     unbound: BTreeSet<Vip>,
+    private: BTreeSet<Port>,
 }
 
 impl Sockets {
@@ -66,12 +67,16 @@ impl Sockets {
     }
 
     /// Holds exactly the published ports. Those that could not be bound before are tried again.
-    pub fn converge(&mut self, ingress: Option<&Ingress>) {
+    pub fn converge(&mut self, ingress: Option<&Ingress>, private: BTreeSet<Port>) {
         let Some(ingress) = ingress else {
             *self = Sockets::default();
             return close_unclaimed(Owner::Service);
         };
-        self.held.retain(|vip, _| is_published(ingress, vip));
+        // A port that turns private or public is opened again.
+        let before = std::mem::replace(&mut self.private, private);
+        let is_same = |port: Port| before.contains(&port) == self.private.contains(&port);
+        self.held
+            .retain(|vip, _| is_published(ingress, vip) && port_of(*vip).is_none_or(is_same));
         self.busy.clear();
         let forwarded = ingress.balance.iter().map(|(vip, _)| vip);
         self.change(ingress, forwarded.chain(ingress.relayed.keys()));
@@ -125,6 +130,7 @@ impl Sockets {
             false => Ipv4Addr::LOCALHOST,
         };
         for guard in &mut guards {
+            guard.is_private = self.private.contains(&(protocol, port));
             guard.lead_to(Some((own, port).into()))?;
         }
         self.held.insert(vip, guards);

@@ -1,11 +1,12 @@
 //! The relay of the host's ports, which no nftables rule of a rootless daemon can see. It outlives the daemon.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
+use shoal_node_core_network::private;
 
 static RELAY: OnceLock<Arc<dyn Relay>> = OnceLock::new();
 
@@ -29,6 +30,16 @@ pub struct Forward {
     pub owner: Owner,
     /// A loopback address stands for the engine's namespace itself. Without a target, connections are reset.
     pub target: Option<SocketAddr>,
+    #[serde(default)]
+    pub is_private: bool,
+}
+
+impl Forward {
+    /// Returns `None` for a client that the port does not admit.
+    pub fn target_for(&self, client: IpAddr) -> Option<SocketAddr> {
+        self.target
+            .filter(|_| !self.is_private || private::is_private(client))
+    }
 }
 
 pub trait Relay: Send + Sync {
@@ -36,7 +47,7 @@ pub trait Relay: Send + Sync {
     fn claim(&self, key: PortKey, owner: Owner) -> bool;
     /// Adds a bound socket.
     fn open(&self, key: PortKey, owner: Owner, socket: OwnedFd);
-    fn set_target(&self, key: PortKey, target: Option<SocketAddr>) -> io::Result<()>;
+    fn set_target(&self, key: PortKey, target: Option<SocketAddr>, is_private: bool) -> io::Result<()>;
     /// The port is free when this returns. Established connections continue.
     fn close(&self, key: PortKey);
     fn close_unclaimed(&self, owner: Owner);

@@ -28,7 +28,7 @@ use shoal_node_core_network::overlay::{
 use shoal_node_drivers_network::Error as DriverError;
 use shoal_node_drivers_network::overlay::{Overlays, Port};
 use shoal_node_metrics::{Counter, counter};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -60,6 +60,8 @@ pub(super) struct State {
     saved_key: saved_key::SavedKey,
     /// The other nodes' addresses, which a new local subnet must avoid. Apart from `now`, because of the order of locks.
     pub node_addresses: Mutex<Vec<Ipv4Addr>>,
+    /// The plan's, for the rules of containers' private ports.
+    pub members: Mutex<Arc<BTreeSet<Ipv4Addr>>>,
 }
 
 #[derive(Default)]
@@ -137,6 +139,7 @@ impl State {
             data_path: Default::default(),
             checks: Default::default(),
             node_addresses: Mutex::default(),
+            members: Mutex::default(),
         })
     }
 }
@@ -316,6 +319,10 @@ impl NetworkTable {
             self.repair()?;
         }
         self.bypass(plan, recheck);
+        let members = std::mem::replace(&mut *state.members.lock(), plan.members.clone());
+        if members != plan.members {
+            self.converge(false)?;
+        }
         self.forward_for_overlays()?;
         done.map_err(Error::internal)
     }

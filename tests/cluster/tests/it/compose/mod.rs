@@ -7,6 +7,7 @@ mod data;
 mod deployer;
 mod example;
 mod expiry;
+mod exposure;
 mod faults;
 mod grants;
 mod group_move;
