@@ -81,4 +81,4 @@ is "forged frames are not delivered" "$before" "$(came)"
 
 for n in 2 1; do docker_on $n swarm leave --force >/dev/null; done
 is "no tunnel stays" "" "$(for n in 1 2; do on $n ip -o link | grep -o ': ow[^:]*'; done)"
-is "no rules of it stay" "" "$(for n in 1 2; do on $n nft list tables | grep sealed; done)"
+is "no rules of it stay" "" "$(for n in 1 2; do on $n nft list ruleset | grep "set sealed"; done)"

@@ -205,10 +205,10 @@ fn nothing_of_an_encrypted_network_is_seen_or_forged() {
 
     // Frames that others made up: under their own address and under a node's.
     let (target, neighbour) = (&cluster.hosts[1], &cluster.hosts[2]);
-    for source in [&stranger.address, &neighbour.address] {
+    for (source, unencrypted) in [(&stranger.address, 0), (&neighbour.address, FORGED as u64)] {
         for (service, network, vni, delivered) in [
             ("web", "sealed", &sealed, 0),
-            ("other", "plain", &plain, FORGED as u64),
+            ("other", "plain", &plain, unencrypted),
         ] {
             let (mac, address) = task(&cluster, 1, service, network);
             let before = unheard(target, service);
@@ -357,8 +357,9 @@ fn an_encrypted_network_heals_and_ends() {
     });
     for (n, host) in cluster.hosts.iter().enumerate() {
         eventually(&format!("nothing of it is left on host {n}"), LIMIT, || {
-            let left = kernel(host);
-            let of_it = |l: &str| l.starts_with("ow") || l.contains("-sealed");
+            let rules = shoal_tests_harness::run_ok(host.command("nft").args(["list", "ruleset"]));
+            let left = kernel(host) + &rules;
+            let of_it = |l: &str| l.starts_with("ow") || l.contains("set sealed");
             (!left.lines().any(of_it)).then_some(())
         });
     }

@@ -102,6 +102,16 @@ impl Expressions {
         })
     }
 
+    /// The packet's IPv4 source is not in the set of this name.
+    pub fn source_not_in_set(self, set: &str) -> Self {
+        const INVERT: u32 = 1;
+        self.family(false)
+            .payload(BASE_NETWORK, IP_SOURCE, 4, PART_0)
+            .add("lookup", |data| {
+                data.put_text(1, set).put_u32_be(2, PART_0).put_u32_be(5, INVERT);
+            })
+    }
+
     /// The packet's protocol and target port are in the set of this name.
     pub fn port_in_set(self, set: &str, v6: bool) -> Self {
         self.family(v6)

@@ -65,7 +65,7 @@ pub struct Overlays {
     sid: String,
     route: Mutex<Socket>,
     tables: Mutex<Tables>,
-    /// What keeps encrypted networks apart from everything else.
+    /// Drops the VXLAN packets of strangers, and unencrypted ones of encrypted networks.
     seal: Mutex<Tables>,
     path: Mutex<Path>,
     relays: Mutex<Relays>,
@@ -193,7 +193,8 @@ impl Overlays {
             .values()
             .find(|segment| links::is_translated(segment));
         let seal = ruleset::seal(plan, translated.map(|segment| segment.local));
-        if seal.is_some() && !walk.table(&self.seal, seal.as_ref(), recheck) {
+        // No write to this table would fail after its loss, so it is always read back.
+        if seal.is_some() && !walk.table(&self.seal, seal.as_ref(), true) {
             return walk.end(None);
         }
         if let Some(segment) = translated.filter(|_| change && !walk.found.is_empty()) {

@@ -304,14 +304,18 @@ pub(super) fn seal_table(sid: &str) -> String {
     format!("shoal-{sid}-sealed")
 }
 
-/// The VXLAN packets to drop, if any. `behind_nat` is the node's address, if no interface of the host has it.
+/// The VXLAN packets to drop, on a host with cluster networks. `behind_nat` is the node's address, if no interface of the host has it.
 pub(super) fn seal(plan: &OverlayPlan, behind_nat: Option<Ipv4Addr>) -> Option<Ruleset> {
-    let mut rules = plan.tunnel.as_ref().map(only_by_tunnel);
-    if let Some((tunnel, own)) = plan.tunnel.as_ref().zip(behind_nat) {
-        rules
-            .get_or_insert_default()
-            .chains
-            .extend(translate_in_tunnel(tunnel, own));
+    let mut rules = only_from_members(plan)?;
+    if let Some(tunnel) = &plan.tunnel {
+        let Ruleset { sets, chains } = only_by_tunnel(tunnel);
+        rules.sets.extend(sets);
+        rules.chains.extend(chains);
+        rules.chains.extend(
+            behind_nat
+                .into_iter()
+                .flat_map(|own| translate_in_tunnel(tunnel, own)),
+        );
     }
     let drop = |task: &Fenced| {
         Expressions::new()
@@ -328,9 +332,62 @@ pub(super) fn seal(plan: &OverlayPlan, behind_nat: Option<Ipv4Addr>) -> Option<R
             (INPUT, FIRST),
             plan.fenced.iter().map(drop).collect(),
         );
-        rules.get_or_insert_default().chains.push(chain);
+        rules.chains.push(chain);
     }
-    rules
+    Some(rules)
+}
+
+/// Only nodes send frames into the cluster's networks. Other VXLAN ids may belong to another program, or to the beacon: that leads to
+/// no container, and a host whose daemon is stopped must still reply to the probes of nodes that have joined since.
+fn only_from_members(plan: &OverlayPlan) -> Option<Ruleset> {
+    const MEMBERS: &str = "members";
+    const NETWORKS: &str = "networks";
+    let port = plan.segments.values().next()?.port;
+    let members = Set {
+        key_type: TYPE_ADDRESS,
+        key_bytes: 4,
+        data: None,
+        elements: plan
+            .members
+            .iter()
+            .map(|node| (node.octets().to_vec(), Vec::new()))
+            .collect(),
+    };
+    let networks = vni_set(plan.segments.values().map(|segment| segment.vni));
+    let foreign = || {
+        Expressions::new()
+            .target_port(Protocol::Udp, port)
+            .source_not_in_set(MEMBERS)
+    };
+    let arriving = foreign().vxlan_in_set(NETWORKS);
+    // Masquerading would give a container's packets this node's address.
+    let forwarded = foreign().target_in_set(MEMBERS, false);
+    let chain = |name: &'static str, hook, rule: Expressions| {
+        Chain::new(
+            name,
+            "filter",
+            (hook, FIRST),
+            vec![rule.verdict(Verdict::Drop).finish()],
+        )
+    };
+    Some(Ruleset {
+        sets: [(MEMBERS.to_owned(), members), (NETWORKS.to_owned(), networks)].into(),
+        chains: vec![
+            chain("from-members", INPUT, arriving),
+            chain("to-members", FORWARD, forwarded),
+        ],
+    })
+}
+
+fn vni_set(vnis: impl Iterator<Item = u32>) -> Set {
+    Set {
+        key_type: TYPE_INTEGER,
+        key_bytes: 3,
+        data: None,
+        elements: vnis
+            .map(|vni| (vni.to_be_bytes()[1..].to_vec(), Vec::new()))
+            .collect(),
+    }
 }
 
 /// The provider's NAT does not see packets inside the tunnel, and peers accept only the node's public address there.
@@ -369,16 +426,7 @@ fn translate_in_tunnel(tunnel: &Tunnel, own: Ipv4Addr) -> [Chain; 3] {
 /// apart after the second.
 fn only_by_tunnel(tunnel: &Tunnel) -> Ruleset {
     const SEALED: &str = "sealed";
-    let vnis = tunnel.vnis.iter().map(|vni| {
-        let [_, id @ ..] = vni.to_be_bytes();
-        (id.to_vec(), Vec::new())
-    });
-    let set = Set {
-        key_type: TYPE_INTEGER,
-        key_bytes: 3,
-        data: None,
-        elements: vnis.collect(),
-    };
+    let set = vni_set(tunnel.vnis.iter().copied());
     let drop = |way: Expressions| {
         way.target_port(Protocol::Udp, tunnel.vxlan_port)
             .vxlan_in_set(SEALED)

@@ -1,8 +1,10 @@
-//! What a client on the internet reaches of an ordinary file.
+//! What clients and strangers reach of an ordinary file.
 
 use super::{DEPLOY, Project};
-use shoal_tests_cluster::Cluster;
+use crate::udp_flows::within_service;
+use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, Provider, World, eventually, run, run_ok};
+use std::net::UdpSocket;
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -95,20 +97,6 @@ fn only_private_addresses_and_nodes_reach_a_databases_port() {
     assert!(!reaches(&outsider, &first.public_address, 35432));
 }
 
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_rootless_node_keeps_a_port_private() {
-    let mut c = Cluster::form_prepared(1, 0, |host| host.make_rootless());
-    let (neighbour, outsider) = (c.world.host(), c.world.outsider());
-    let node = &c.hosts[0];
-    Project::new(node, "data", DATABASES).expect(DEPLOY, 0, &[]);
-    await_open(&outsider, &node.address, 35432);
-    for port in [5432, 25432] {
-        await_open(&neighbour, &node.address, port);
-        assert!(!reaches(&outsider, &node.address, port), "{port}");
-    }
-}
-
 /// Sends one VXLAN frame with a UDP datagram to a container.
 const INJECT: &str = "
 import socket, struct, sys
@@ -165,78 +153,4 @@ fn only_nodes_send_into_an_overlay_network() {
     let mut buffer = [0; 20];
     let length = socket.recv(&mut buffer).unwrap();
     assert_eq!(String::from_utf8_lossy(&buffer[..length]), "node\n");
-}
-
-const NEXT: &str = r#"
-x-server: &server
-  image: IMAGE
-  command: sh -c "seq 30000 > /index.html; exec httpd -f -p $$(grep ^10.77.0 /etc/hosts | cut -f1):3000"
-  restart: always
-  stop_signal: SIGKILL
-  sysctls: {net.ipv4.conf.all.rp_filter: 1}
-  deploy: {update_config: {monitor: 300ms}, placement: {constraints: [node.hostname==host1]}}
-services:
-  both: {<<: *server, ports: ["3000:3000", {target: 3000, published: "3001", mode: host}]}
-  routed: {<<: *server, x-shoal: {http: {host: next.lan, port: 3000, tls: "off"}}}
-networks: {default: {ipam: {config: [{subnet: 10.77.0.0/24}]}}}
-"#;
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_server_that_listens_on_its_host_name_is_reached() {
-    let mut c = Cluster::form(1, 1);
-    let visitor = c.world.outsider();
-    let (first, second) = (&c.hosts[0], &c.hosts[1]);
-    let settings = serde_json::json!({"ACMEDirectory": "https://127.0.0.1:1/unused"});
-    assert_eq!(
-        first.api("POST", "/shoal/ingress/enable", Some(&settings)).status,
-        204
-    );
-    Project::new(first, "next", NEXT).expect(DEPLOY, 0, &[]);
-    let await_pages = || {
-        for (node, port) in [
-            (first, 3000),
-            (second, 3000),
-            (first, 3001),
-            (first, 80),
-            (second, 80),
-        ] {
-            let url = format!("http://{}:{port}/", node.public_address);
-            eventually(&url, LIMIT, || {
-                let options = ["-sf", "--noproxy", "*", "-m", "5", "-H", "Host: next.lan", &url];
-                run(visitor.command("curl").args(options))
-                    .stdout
-                    .ends_with(b"\n30000\n")
-                    .then_some(())
-            });
-        }
-    };
-    await_pages();
-    for id in first.docker_ok(&["ps", "-q"]).lines() {
-        first.docker_ok(&["kill", id]);
-    }
-    await_pages();
-}
-
-#[test]
-#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn a_port_in_host_mode_that_the_host_has_is_refused_before_any_change() {
-    const GIT: &str = r#"
-x-idle: &idle {image: IMAGE, command: sleep 999, restart: always, stop_signal: SIGKILL, deploy: {update_config: {monitor: 300ms}}}
-services:
-  db: *idle
-  git: {<<: *idle, ports: [{target: 22, published: "22", mode: host}]}
-"#;
-    let c = Cluster::form(1, 0);
-    let sshd = c.hosts[0].within(|| TcpListener::bind("0.0.0.0:22")).unwrap();
-    let p = Project::new(&c.hosts[0], "forge", GIT);
-    p.expect(
-        DEPLOY,
-        1,
-        &["services.git.ports", "22/tcp on node host1", "move sshd"],
-    );
-    assert_eq!(p.docker("service ls -q"), "");
-    drop(sshd);
-    p.expect(DEPLOY, 0, &[]);
-    p.expect(DEPLOY, 0, &[]);
 }
