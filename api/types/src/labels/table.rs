@@ -44,7 +44,7 @@ pub const ALL: &[Label] = &[
     row(WORKER_FORWARDING, SWARM, OneOf(&["true", "false", "on", "off", "1", "0"]), Admin, ANY_BUILD,
         "[whether workers serve the cluster's API](../reference/cluster-security.md#worker-forwarding); default `true`"),
     row(ENCRYPT, SWARM, SWITCH, Admin, ANY_BUILD,
-        "[whether all overlay networks are encrypted](../reference/networks.md#encryption); default `false`. An update that omits it keeps it"),
+        "[whether all overlay networks are encrypted](../reference/networks.md#encryption); default `false`, and `true` with `shoal swarm init` on a kernel with WireGuard. An update that omits it keeps it"),
     row(MANAGERS, SWARM, OneOf(&["3", "5", "7"]), Admin, ANY_BUILD,
         "[the number of managers to keep](../reference/cluster-security.md#managers)"),
     row(FULL_MESH_NODES, SWARM, Count, Admin, ANY_BUILD,

@@ -157,6 +157,9 @@ pub struct InitRequest {
     pub availability: String,
     pub default_addr_pool: Slice<String>,
     pub subnet_size: u32,
+    /// Shoal's own: encrypts all overlay networks if the node's kernel has WireGuard, unless the spec's label decides.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub prefer_encryption: bool,
 }
 
 /// Body of `POST /swarm/join`.

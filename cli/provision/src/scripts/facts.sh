@@ -23,6 +23,7 @@ echo "kernel $(uname -r)"
 echo "architecture $(uname -m)"
 echo "connection $SSH_CONNECTION"
 [ -d /run/systemd/system ] && echo systemd
+{ [ -d /sys/module/wireguard ] || modprobe --dry-run wireguard >/dev/null; } && echo wireguard
 if has ip; then
   ip -o -4 address show up scope global | while read -r _ interface _ address _; do echo "address $interface $address"; done
 else

@@ -179,7 +179,7 @@ impl Plan {
         }
         println!();
         if self.creates_cluster() && self.is_encrypted() {
-            println!("Traffic between the nodes is encrypted, because they use public addresses.");
+            println!("Traffic between the nodes is encrypted.");
         }
         for warning in &self.warnings {
             eprintln!("WARNING: {}", printable(warning));

@@ -132,6 +132,10 @@ async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
     ca::apply_settings(m, &mut body["Spec"]["CAConfig"], &json!(""))?;
     role::apply_forwarding(m, &mut body["Spec"]);
     encryption::apply(m, &mut body["Spec"]);
+    // Docker's users have opened only its ports.
+    if !is_docker() {
+        body["PreferEncryption"] = true.into();
+    }
     if on(m, "force-new-cluster") && !given(m, "listen-addr") && !is_docker() {
         // The daemon then keeps its listener.
         body["ListenAddr"] = "".into();
@@ -146,6 +150,13 @@ async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
     let id: String = begun.await.map_err(advise)?;
     println!("Swarm initialized: current node ({id}) is now a manager.\n");
     let swarm: Json = s.client.get("/swarm").await?;
+    if swarm["Spec"]["Labels"][shoal_api_types::labels::ENCRYPT] == "true" {
+        let port = swarm["DataPathPort"].as_u64().unwrap_or(4789);
+        println!(
+            "Traffic between the nodes is encrypted: open {port}/udp and {}/udp between them.\n",
+            port + 1
+        );
+    }
     join_token::how_to_join(s, "worker", join_token::of(&swarm, "worker")).await?;
     let program = crate::stand_in::program();
     println!(

@@ -163,6 +163,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Enforces the cluster's image trust policy from now on, also after a restart; an empty text removes it. Blocks if it changes.
     fn set_trust_policy(&self, _policy: &str) {}
 
+    /// Whether encrypted networks are fast here, and keep working while the daemon is stopped.
+    fn has_kernel_wireguard(&self) -> bool {
+        false
+    }
+
     /// Says whether the key of encrypted networks may be saved for the next boot. Must not block.
     fn allow_keys_on_disk(&self, _is_allowed: bool) {}
 

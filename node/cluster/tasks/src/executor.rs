@@ -101,6 +101,10 @@ impl Executor for TaskRunner {
         self.images.trust().set_cluster_policy_nonblocking(policy);
     }
 
+    fn has_kernel_wireguard(&self) -> bool {
+        self.overlays.has_kernel_wireguard()
+    }
+
     fn allow_keys_on_disk(&self, is_allowed: bool) {
         self.overlays.allow_saved_key(is_allowed);
     }

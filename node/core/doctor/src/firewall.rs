@@ -140,7 +140,12 @@ fn closed_ports(
         .filter(|(port, protocol)| !mentions(rules, *port, protocol))
         .collect();
     // Only encrypted networks use the last port.
-    let is_needed = *closed.first()? != all[2] && facts.running().is_some_and(|daemon| daemon.has_peers);
+    let encrypts = facts
+        .listeners
+        .iter()
+        .any(|own| (own.port, own.protocol) == all[2]);
+    let is_needed =
+        (*closed.first()? != all[2] || encrypts) && facts.running().is_some_and(|daemon| daemon.has_peers);
     let names: Vec<String> = closed
         .iter()
         .map(|(port, protocol)| format!("{port}/{protocol}"))

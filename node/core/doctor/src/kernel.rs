@@ -1,6 +1,6 @@
 //! The kernel's version, modules and cgroups.
 
-use crate::Status::{self, Error, Skipped, Warning};
+use crate::Status::{self, Error, Note, Skipped, Warning};
 use crate::{Facts, Finding, Kernel};
 
 const VERSION_MIN: (u32, u32) = (5, 10);
@@ -107,6 +107,18 @@ pub(crate) fn modules(facts: &Facts) -> Vec<Finding> {
                 ));
             }
         }
+    }
+    if facts.rootless().is_none()
+        && matches!(
+            presence(kernel, ("wireguard", "WIREGUARD")),
+            Presence::Missing | Presence::Blocked
+        )
+    {
+        found.push(Note.finding(
+            "the kernel has no WireGuard, so a new cluster is not encrypted by default. In an encrypted one the daemon does that work, \
+             which is slower and pauses while it restarts",
+            install,
+        ));
     }
     found
 }

@@ -36,7 +36,7 @@ fn listener(program: Observed<String>) -> Listener {
 
 /// The findings other than `Ok` of a healthy node after `change`.
 fn findings(change: Change) -> String {
-    let loaded = "overlay bridge veth nf_tables nft_ct nft_nat nft_chain_nat nft_masq nft_fib_inet nft_numgen nft_fwd_netdev nft_reject_inet nf_conntrack_netlink ";
+    let loaded = "overlay bridge veth nf_tables nft_ct nft_nat nft_chain_nat nft_masq nft_fib_inet nft_numgen nft_fwd_netdev nft_reject_inet nf_conntrack_netlink wireguard ";
     let mut facts = Facts {
         kernel: Kernel {
             release: "5.10.0-9-amd64".into(),
@@ -101,6 +101,8 @@ fn each_fault_is_found_with_a_fix() {
         (|f| f.kernel.release = "5.4.0".into(), "Error Linux 5.4.0"),
         (|f| f.kernel.installed = Some("a.ko: net/vxlan.ko".into()), "are missing: vxlan"),
         (|f| f.kernel.modprobe = "install vxlan /bin/false".into(), "are disabled: vxlan"),
+        (|f| f.kernel.loaded = f.kernel.loaded.replace("wireguard", "tun"), "Note the kernel has no WireGuard"),
+        (|f| (f.firewall.ufw, f.listeners) = (Known(format!("{UFW}2377,4789  ALLOW IN  Anywhere")), vec![Listener { port: 4790, ..listener(Observed::Absent) }]), "Warning ufw has no rule that opens 4790/udp"),
         (|f| f.kernel.installed = None, "Skipped kernel modules"),
         (|f| f.kernel.cgroup_controllers.truncate(3), "Warning the memory controller"),
         (|f| f.kernel.cgroup_controllers.clear(), "Error /sys/fs/cgroup"),

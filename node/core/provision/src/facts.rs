@@ -18,6 +18,7 @@ pub struct Facts {
     /// Debian's name if Shoal supports it, such as `amd64`.
     pub architecture: String,
     pub has_systemd: bool,
+    pub has_wireguard: bool,
     /// How far the host's clock is ahead of the client's.
     pub clock_offset_s: i64,
     pub addresses: Vec<Address>,
@@ -98,6 +99,7 @@ impl Facts {
             kernel: one("kernel").unwrap_or_default(),
             architecture: crate::package::architecture(&one("architecture").unwrap_or_default()).into(),
             has_systemd: has("systemd"),
+            has_wireguard: has("wireguard"),
             clock_offset_s: one("time")
                 .and_then(|time| time.parse::<i64>().ok())
                 .map_or(0, |time| time.saturating_sub(now_s)),

@@ -9,6 +9,7 @@ use crate::error;
 use crate::listener::Server;
 use crate::state_file::{Saved, blocking};
 use shoal_api_backend::{Error, Result};
+use shoal_api_types::labels::ENCRYPT;
 use shoal_api_types::swarm::InitRequest;
 use shoal_node_core_cluster::allocator::{DEFAULT_POOL, networks, settings};
 use shoal_node_drivers_certs::{Credentials, Files, Issued, Request};
@@ -53,7 +54,13 @@ impl Swarm {
             availability: availability_from(&request.availability)?,
             ..Default::default()
         };
-        let spec = spec_from(&request.spec, &ClusterSpec::default())?;
+        let mut spec = spec_from(&request.spec, &ClusterSpec::default())?;
+        if request.prefer_encryption && self.inner.executor.has_kernel_wireguard() {
+            spec.annotations
+                .labels
+                .entry(ENCRYPT.into())
+                .or_insert_with(|| "true".into());
+        }
         if let port @ (1..1024 | 49152..) = request.data_path_port {
             return Err(Error::invalid(format!(
                 "Datapath port number is not in valid range (1024-49151) : {port}"

@@ -103,6 +103,10 @@ impl Executor for FakeHost {
         *self.peers.lock() = Some(peers);
     }
 
+    fn has_kernel_wireguard(&self) -> bool {
+        self.name == "wireguard"
+    }
+
     async fn prepare(&self, task: &Task, _: Option<String>) -> Result<(), TaskError> {
         if task
             .spec

@@ -168,3 +168,32 @@ async fn nodes_join_change_roles_and_leave() {
         node.swarm.shutdown().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_encrypts_if_its_client_prefers_that_and_the_kernel_can() {
+    use shoal_api_types::labels::ENCRYPT;
+    for (host, prefer_encryption, given, expected) in [
+        ("wireguard", true, None, Some("true")),
+        ("wireguard", true, Some("false"), Some("false")),
+        ("wireguard", false, None, None),
+        ("other", true, None, None),
+    ] {
+        let node = Node::new(host).await;
+        let mut request = shoal_api_types::swarm::InitRequest {
+            listen_addr: node.addr.clone(),
+            prefer_encryption,
+            ..Default::default()
+        };
+        if let Some(value) = given {
+            request.spec.annotations.labels.insert(ENCRYPT, value.into());
+        }
+        node.swarm.init(request).await.unwrap();
+        let swarm = serde_json::json!(node.control().inspect().await.unwrap());
+        assert_eq!(
+            swarm["Spec"]["Labels"][ENCRYPT].as_str(),
+            expected,
+            "{host} {given:?}"
+        );
+        node.swarm.shutdown().await;
+    }
+}

@@ -91,7 +91,7 @@ pub fn moved_managers(survey: &Survey) -> BTreeMap<String, SocketAddrV4> {
     survey.servers.iter().filter_map(moved).collect()
 }
 
-/// Whether the cluster encrypts all overlay traffic. A new one does if any of its addresses is public.
+/// Whether the cluster encrypts all overlay traffic. A new one does if all kernels have WireGuard, or any address is public.
 pub fn is_encrypted(survey: &Survey, chosen: &[Ipv4Addr]) -> bool {
     match survey.cluster() {
         Some(cluster) => is_encrypted_cluster(cluster),
@@ -100,7 +100,8 @@ pub fn is_encrypted(survey: &Survey, chosen: &[Ipv4Addr]) -> bool {
                 .servers
                 .iter()
                 .all(|server| server.is_new() && server.can_encrypt)
-                && !chosen.iter().copied().all(is_private)
+                && (survey.servers.iter().all(|server| server.facts.has_wireguard)
+                    || !chosen.iter().copied().all(is_private))
         }
     }
 }
@@ -306,6 +307,13 @@ pub fn choose(
                     true => "run `shoal swarm update --encrypt` afterwards",
                     false => "run `shoal swarm upgrade` with 0.5.0 or later, and then `shoal swarm update --encrypt`",
                 },
+            );
+        }
+        if encrypts && !server.facts.has_wireguard {
+            report.warn(
+                server,
+                "its kernel has no WireGuard, so its daemon encrypts the cluster's traffic, which is slower and pauses while the daemon restarts",
+                "install the kernel module wireguard there",
             );
         }
         if !probes.senders.contains(&index) {

@@ -331,6 +331,10 @@ fn each_provider_gets_its_private_network_first() {
             addresses::is_encrypted(&survey, &chosen),
             expected.starts_with("203.")
         );
+        for (index, encrypts) in [(0, expected.starts_with("203.")), (1, true)] {
+            survey.servers[index].facts.has_wireguard = true;
+            assert_eq!(addresses::is_encrypted(&survey, &chosen), encrypts);
+        }
         survey.servers[1].can_encrypt = false;
         assert!(!addresses::is_encrypted(&survey, &chosen));
     }

@@ -125,6 +125,10 @@ impl Overlays {
         self.path.lock().public_key()
     }
 
+    pub fn has_kernel_wireguard(&self) -> bool {
+        self.path.lock().is_in_kernel()
+    }
+
     /// For [`Self::restore_key`] after the next boot.
     pub fn private_key(&self) -> Key {
         self.path.lock().private_key()

@@ -238,6 +238,10 @@ impl OverlayNetworks {
         key.as_ref().map(overlay::write_key).unwrap_or_default()
     }
 
+    pub fn has_kernel_wireguard(&self) -> bool {
+        self.0.inner.overlay.driver.has_kernel_wireguard()
+    }
+
     /// The permanent MAC addresses of this host. Blocks.
     pub fn permanent_macs(&self) -> Vec<[u8; 6]> {
         shoal_node_drivers_network::permanent_macs()

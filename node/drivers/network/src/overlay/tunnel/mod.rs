@@ -91,6 +91,10 @@ impl Path {
         }
     }
 
+    pub fn is_in_kernel(&self) -> bool {
+        matches!(self.kind, Kind::Kernel(_))
+    }
+
     pub fn private_key(&self) -> Key {
         self.secret.to_bytes()
     }
