@@ -9,6 +9,7 @@
 mod attachments;
 mod credential_helpers;
 mod description;
+mod detours;
 mod end;
 mod executor;
 mod handshake;

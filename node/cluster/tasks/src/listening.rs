@@ -1,6 +1,7 @@
 //! Waits until a task accepts connections: its first process runs well before it listens. The kernel's list of sockets decides
 //! where it can, so that most tasks see no connection of ours.
 
+use crate::detours::Detours;
 use crate::{TaskRunner, handshake, health, networks};
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::labels;
@@ -100,7 +101,8 @@ pub async fn await_reachable(
     let began = Instant::now();
     let (mut known, mut changed_at) = (BTreeSet::new(), began);
     let (mut reported, mut reported_at) = (String::new(), began);
-    while let Some(listeners) = read_listeners(container.state.pid).await {
+    let mut detours = Detours::new(runner, task, container, &internal);
+    while let Some(listeners) = detours.read_listeners().await {
         missing = find_missing(&listeners);
         let required = awaited.last().copied().or(missing);
         let hidden =
@@ -207,7 +209,8 @@ pub async fn watch_served(runner: &TaskRunner, task: &Task, report: &(dyn Fn(Vec
     let has_no_routes = http_ports(task, &container).is_empty();
     let (began, mut known) = (Instant::now(), None);
     let (mut served, mut changed_at) = (Vec::new(), began);
-    while let Some(all) = read_listeners(container.state.pid).await {
+    let mut detours = Detours::new(runner, task, &container, &internal);
+    while let Some(all) = detours.read_listeners().await {
         let mut listeners = all.clone();
         let others = declared
             .as_ref()

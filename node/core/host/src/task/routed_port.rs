@@ -10,7 +10,7 @@ use shoal_api_types::labels::{
 };
 use shoal_raft_objects::{PortConfig, Task};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
 /// The beginnings of the task's error before and after its time limit. Managers and clients of other releases read them.
@@ -68,11 +68,33 @@ pub fn internal_addresses(
     internal
 }
 
+/// The servers on `ports` that listen only on an [internal address](internal_addresses), as one does that binds to its host name.
+/// Under Compose a published port reaches them, so the node leads visitors there.
+pub fn internal_servers(
+    ports: &BTreeSet<u16>,
+    listeners: &BTreeSet<SocketAddr>,
+    internal: &BTreeSet<IpAddr>,
+) -> BTreeSet<SocketAddrV4> {
+    let server = |port: &u16| {
+        let mut own = listeners
+            .iter()
+            .filter(|own| own.port() == *port && !own.ip().is_loopback());
+        own.clone()
+            .all(|own| internal.contains(&own.ip()))
+            .then_some(())?;
+        own.find_map(|own| match own {
+            SocketAddr::V4(own) => Some(*own),
+            SocketAddr::V6(_) => None,
+        })
+    };
+    ports.iter().filter_map(server).collect()
+}
+
 /// A published port on which the task listens, but at an address that the port's visitors do not reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Misbound {
     pub port: u16,
-    /// Other services reach it there. Otherwise it is on loopback.
+    /// Other services reach it there, as at an IPv6 address, to which no visitor can be [led](internal_servers). Otherwise it is on loopback.
     pub is_internal: bool,
 }
 
@@ -254,6 +276,27 @@ impl ClosedPort<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn visitors_are_led_only_to_a_server_that_they_would_miss() {
+        let internal = ["10.0.1.3", "fd00::3"]
+            .map(|address| address.parse().unwrap())
+            .into();
+        for (listeners, expected) in [
+            ("10.0.1.3:80 10.0.1.3:81 127.0.0.1:80", "10.0.1.3:80"),
+            ("10.0.1.3:80 [::]:80", ""),
+            ("10.0.1.3:80 10.255.0.3:80", ""),
+            ("127.0.0.1:80 [fd00::3]:80", ""),
+        ] {
+            let all = listeners.split(' ').map(|own| own.parse().unwrap()).collect();
+            let found = internal_servers(&[80].into(), &all, &internal);
+            assert_eq!(
+                String::from_iter(found.iter().map(ToString::to_string)),
+                expected,
+                "{listeners}"
+            );
+        }
+    }
 
     #[test]
     fn a_published_port_counts_only_if_the_task_serves_no_client() {

@@ -289,6 +289,12 @@ impl Expressions {
             })
     }
 
+    pub fn set_mark(self, mark: u32) -> Self {
+        self.load(REGISTER, &mark.to_ne_bytes()).add("meta", |data| {
+            data.put_u32_be(2, META_MARK).put_u32_be(3, REGISTER);
+        })
+    }
+
     /// Marks the packet as its connection is.
     pub fn mark_as_connection(self) -> Self {
         self.ct(CT_MARK).add("meta", |data| {

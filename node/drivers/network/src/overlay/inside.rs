@@ -23,6 +23,7 @@ const ROUTE_HEAD_BYTES: usize = 12;
 const RULE_HEAD_BYTES: usize = 12;
 const RULE_SRC: u16 = 2;
 const RULE_PRIORITY: u16 = 6;
+const RULE_MARK: u16 = 10;
 const RULE_SUPPRESS_PREFIX: u16 = 14;
 const RULE_PROTOCOL: u16 = 22;
 /// The first and the last one.
@@ -173,6 +174,20 @@ pub fn answer_over(
         })?;
     }
     Ok(())
+}
+
+/// IPv4 packets with this mark take the way of [`answer_over`] too.
+pub(super) fn answer_marked_over_ingress(netns: &Netns, mark: u32) -> Result<()> {
+    add_rule(
+        netns,
+        std::net::Ipv4Addr::UNSPECIFIED.into(),
+        (TABLE, 0),
+        |request| {
+            request
+                .put_u32(RULE_MARK, mark)
+                .put_u32(RULE_PRIORITY, PRIORITY + 1);
+        },
+    )
 }
 
 /// A rule of the address's family that leads to a table; one that is there is no error.

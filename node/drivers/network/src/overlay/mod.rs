@@ -10,6 +10,7 @@ mod beacon;
 mod bypass;
 mod change;
 mod data_path;
+mod detour;
 mod echo;
 mod follow;
 mod hairpin;
@@ -50,6 +51,7 @@ use tunnel::Path;
 
 pub use beacon::Beacon;
 pub use bypass::Port;
+pub use detour::{Detour, set_detours};
 pub use echo::{Echo, request_echoes};
 pub use host_probe::probe_hosts;
 pub use inside::{Inside, answer_over};

@@ -124,9 +124,8 @@ impl OverlayNetworks {
             return Ok(0);
         };
         let subnet = IpNet::new(on.address.into(), on.prefix_len).map_err(Error::internal)?;
-        let is_chosen = |own: SocketAddr, other: SocketAddr| {
-            own.ip() == on.address && ports.contains(&own.port()) && subnet.contains(&other.ip())
-        };
+        let is_chosen =
+            |own: SocketAddr, other: SocketAddr| ports.contains(&own.port()) && subnet.contains(&other.ip());
         reset_connections(&rules.netns, is_chosen).map_err(Error::internal)
     }
 

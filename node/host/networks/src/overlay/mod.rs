@@ -5,6 +5,7 @@
 
 mod container_rules;
 mod data_path;
+mod detours;
 mod doctor;
 mod names;
 mod records;

@@ -154,3 +154,54 @@ fn only_nodes_send_into_an_overlay_network() {
     let length = socket.recv(&mut buffer).unwrap();
     assert_eq!(String::from_utf8_lossy(&buffer[..length]), "node\n");
 }
+
+const NEXT: &str = r#"
+x-server: &server
+  image: IMAGE
+  command: sh -c "seq 30000 > /index.html; exec httpd -f -p $$(grep ^10.77.0 /etc/hosts | cut -f1):3000"
+  restart: always
+  stop_signal: SIGKILL
+  sysctls: {net.ipv4.conf.all.rp_filter: 1}
+  deploy: {update_config: {monitor: 300ms}, placement: {constraints: [node.hostname==host1]}}
+services:
+  both: {<<: *server, ports: ["3000:3000", {target: 3000, published: "3001", mode: host}]}
+  routed: {<<: *server, x-shoal: {http: {host: next.lan, port: 3000, tls: "off"}}}
+networks: {default: {ipam: {config: [{subnet: 10.77.0.0/24}]}}}
+"#;
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_server_that_listens_on_its_host_name_is_reached() {
+    let mut c = Cluster::form(1, 1);
+    let visitor = c.world.outsider();
+    let (first, second) = (&c.hosts[0], &c.hosts[1]);
+    let settings = serde_json::json!({"ACMEDirectory": "https://127.0.0.1:1/unused"});
+    assert_eq!(
+        first.api("POST", "/shoal/ingress/enable", Some(&settings)).status,
+        204
+    );
+    Project::new(first, "next", NEXT).expect(DEPLOY, 0, &[]);
+    let await_pages = || {
+        for (node, port) in [
+            (first, 3000),
+            (second, 3000),
+            (first, 3001),
+            (first, 80),
+            (second, 80),
+        ] {
+            let url = format!("http://{}:{port}/", node.public_address);
+            eventually(&url, LIMIT, || {
+                let options = ["-sf", "--noproxy", "*", "-m", "5", "-H", "Host: next.lan", &url];
+                run(visitor.command("curl").args(options))
+                    .stdout
+                    .ends_with(b"\n30000\n")
+                    .then_some(())
+            });
+        }
+    };
+    await_pages();
+    for id in first.docker_ok(&["ps", "-q"]).lines() {
+        first.docker_ok(&["kill", id]);
+    }
+    await_pages();
+}

@@ -51,8 +51,8 @@ fn seen_during(p: &Project<'_>, work: impl FnOnce() + Send) -> Vec<String> {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_server_that_visitors_cannot_reach_fails_a_repeated_deploy_too() {
     let c = Cluster::form(1, 0);
-    let file = SITE.replace("-p 3000", "-p $$(grep ^10.77.0 /etc/hosts | cut -f1):3000")
-        + "networks: {default: {ipam: {config: [{subnet: 10.77.0.0/24}]}}}\n";
+    let file = SITE.replace("-p 3000", "-p [$$(grep ^fd77 /etc/hosts | cut -f1)]:3000")
+        + "networks: {default: {enable_ipv6: true, ipam: {config: [{subnet: 10.77.0.0/24}, {subnet: 'fd77::/64'}]}}}\n";
     let p = Project::new(&c.hosts[0], "bound", &file);
     p.expect(DEPLOY, 1, &["HOSTNAME=0.0.0.0"]);
     eventually("it runs", Duration::from_secs(40), || {
@@ -61,7 +61,7 @@ fn a_server_that_visitors_cannot_reach_fails_a_repeated_deploy_too() {
     p.expect(DEPLOY, 1, &["HOSTNAME=0.0.0.0"]);
     p.shoal("status", 1, &["HOSTNAME=0.0.0.0"]);
 
-    p.edit("compose.yaml", "$$(grep ^10.77.0 /etc/hosts | cut -f1):", "");
+    p.edit("compose.yaml", "[$$(grep ^fd77 /etc/hosts | cut -f1)]:", "");
     p.expect(DEPLOY, 0, &[]);
     await_page(&p, "one");
 }

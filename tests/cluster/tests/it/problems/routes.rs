@@ -79,9 +79,8 @@ fn a_healthy_version_with_an_unreachable_port_is_rolled_back() {
             );
             let mut args = words(&create);
             args.push("exec httpd -f -h /www -p $(grep ^10.77.0 /etc/hosts | cut -f1):80");
-            has(&fails(host, &args), "HOSTNAME=0.0.0.0");
-            // Other services may need it, so it is not held back for good.
-            await_text("1/1", true, || ok(host, "service ls -f name=bound"));
+            host.docker_ok(&args);
+            await_page(host, "http://127.0.0.1:8081/");
         });
         has(&fails(host, &words(&service("late", "3000"))), ":3000;");
         await_problem(host, "late=port-unreachable", true);
