@@ -1,7 +1,7 @@
 //! The daemon's state, and the warnings that it reports itself.
 
 use crate::Status::{Error, Note, Skipped, Warning};
-use crate::firewall::FORWARD_FIX;
+use crate::firewall::{CLOSES, FORWARD_FIX};
 use crate::{Daemon, Facts, Finding, Observed};
 
 pub(crate) fn check(facts: &Facts) -> Vec<Finding> {
@@ -35,7 +35,7 @@ fn log_command(facts: &Facts) -> &'static str {
 fn warning(facts: &Facts, text: &str) -> Option<Finding> {
     let text = text.trim_start_matches("WARNING: ");
     if let Some((text, fix)) = text.split_once("; fix: ") {
-        return Some(Warning.finding(text, fix));
+        return (!text.starts_with(CLOSES)).then(|| Warning.finding(text, fix));
     }
     let fix = if text.starts_with("No ") && text.ends_with(" support") {
         return None;

@@ -6,6 +6,9 @@ use crate::{Facts, Finding, Observed};
 
 pub(crate) const FORWARD_FIX: &str = "begin that chain with `iifgroup 0x5a5a accept` and `oifgroup 0x5a5a accept` (iptables: `-m devgroup --src-group 0x5a5a -j ACCEPT`, and the same with --dst-group)";
 
+/// Begins the daemon's warning about the ports of the HTTPS proxy.
+pub(crate) const CLOSES: &str = "the host's firewall closes";
+
 pub(crate) fn check(facts: &Facts) -> Vec<Finding> {
     let firewall = &facts.firewall;
     let sources = [
@@ -54,6 +57,21 @@ pub(crate) fn check(facts: &Facts) -> Vec<Finding> {
             ));
         }
     }
+    let warnings = facts.running().into_iter().flat_map(|daemon| &daemon.warnings);
+    let warnings = warnings.filter_map(|text| text.trim_start_matches("WARNING: ").split_once("; fix: "));
+    found.extend(
+        warnings
+            .filter(|(text, _)| text.starts_with(CLOSES))
+            .map(|(text, fix)| Warning.finding(text, fix)),
+    );
+    if let Some(rules) = firewall.iptables.known().and_then(|saved| iptables_input(saved)) {
+        found.extend(closed_ports(
+            facts,
+            "the iptables chain INPUT",
+            &rules,
+            |port, protocol| format!("iptables -I INPUT -s SUBNET -p {protocol} --dport {port} -j ACCEPT"),
+        ));
+    }
     if let Some(status) = firewall
         .ufw
         .known()
@@ -82,6 +100,46 @@ pub(crate) fn check(facts: &Facts) -> Vec<Finding> {
     found
 }
 
+/// The rules that may accept a packet, if `INPUT` closes all other ports. ufw has its own check, unless a rule rejects before its chains.
+fn iptables_input(saved: &str) -> Option<String> {
+    let filter = saved.split_once("*filter")?.1.split("COMMIT").next()?;
+    let input = || filter.lines().filter(|line| line.starts_with("-A INPUT "));
+    let is_end = |line: &&str| line.starts_with("-A INPUT -j REJECT") || line.starts_with("-A INPUT -j DROP");
+    let reached = Vec::from_iter(input().take_while(|line| !is_end(line)));
+    let is_closed = reached.len() < input().count() || filter.contains(":INPUT DROP");
+    if !is_closed || reached.iter().any(|line| line.contains("-j ufw-")) {
+        return None;
+    }
+    let is_own_chain = |line: &&str| {
+        !["-A INPUT ", "-A FORWARD ", "-A OUTPUT ", "-A DOCKER"]
+            .iter()
+            .any(|chain| line.starts_with(chain))
+    };
+    let mut accepting = Vec::from_iter(reached.into_iter().chain(filter.lines().filter(is_own_chain)));
+    accepting.retain(|line| line.contains("-j ACCEPT"));
+    // Such a rule opens all ports to some hosts, or on an interface.
+    let is_broad = |line: &&str| {
+        !["port", "icmp", "ESTABLISHED", "-i lo ", "-s 127."]
+            .iter()
+            .any(|part| line.contains(part))
+    };
+    (!accepting.iter().any(is_broad)).then(|| accepting.join("\n"))
+}
+
+/// Whether the chain's last rule drops or rejects every packet.
+fn ends_closed(chain: &str) -> bool {
+    let last = chain
+        .lines()
+        .map(str::trim)
+        .rfind(|line| !matches!(*line, "" | "}"));
+    let is_counter =
+        |word: &&str| matches!(*word, "counter" | "packets" | "bytes" | "log") || word.parse::<u64>().is_ok();
+    matches!(
+        last.unwrap_or_default().split(' ').find(|word| !is_counter(word)),
+        Some("drop" | "reject")
+    )
+}
+
 /// The name, table and text of each IPv4 chain that drops by default, except those that the daemon owns or configures.
 fn dropping_chains(ruleset: &str) -> Vec<(String, &str, &str)> {
     let mut found = Vec::new();
@@ -104,7 +162,7 @@ fn dropping_chains(ruleset: &str) -> Vec<(String, &str, &str)> {
                     name.as_str(),
                     "ip filter FORWARD" | "ip filter INPUT" | "ip filter OUTPUT"
                 );
-            if !is_managed && chain.contains("policy drop") {
+            if !is_managed && (chain.contains("policy drop") || ends_closed(chain)) {
                 found.push((name, table, chain));
             }
         }

@@ -22,6 +22,17 @@ fn chain(table: &str, name: &str, rule: &str) -> Observed<String> {
     ))
 }
 
+/// The output of `iptables-save` with these rules in `INPUT`.
+fn input(rules: &[&str]) -> Observed<String> {
+    let rules = String::from_iter(rules.iter().map(|rule| format!("-A INPUT {rule}\n")));
+    Known(format!(
+        "*filter\n:INPUT ACCEPT [0:0]\n-A INPUT -i lo -j ACCEPT\n{rules}COMMIT\n"
+    ))
+}
+
+const REJECT: &str = "-j REJECT --reject-with icmp-host-prohibited";
+const OPEN: &str = "-p udp -m multiport --dports 2377,4789,4790 -j ACCEPT";
+
 fn units(text: &str) -> Observed<Units> {
     Known(Units(text.replace(';', "\n")))
 }
@@ -88,6 +99,9 @@ fn healthy_hosts_have_no_findings() {
         |f| (f.docker.is_switched, f.units) = (true, units("Id=docker.service;UnitFileState=enabled;RequiredBy=app.service")),
         |f| f.units = units("Id=docker.service;LoadState=masked;WantedBy=app.service;;Id=docker.socket;RequiredBy=docker.service"),
         |f| f.listeners.push(listener(Observed::Absent)),
+        |f| f.firewall.iptables = input(&[OPEN, REJECT]),
+        |f| f.firewall.iptables = input(&["-s 10.0.0.0/24 -j ACCEPT", REJECT]),
+        |f| f.firewall.iptables = input(&["-s 192.0.2.1/32 -j DROP"]),
     ];
     for (index, host) in hosts.iter().enumerate() {
         assert_eq!(findings(*host), "", "host {index}");
@@ -108,6 +122,8 @@ fn each_fault_is_found_with_a_fix() {
         (|f| f.kernel.cgroup_controllers.clear(), "Error /sys/fs/cgroup"),
         (|f| f.firewall.nftables = chain("inet mine", "forward", ""), "Warning the nftables chain inet mine forward"),
         (|f| f.firewall.nftables = chain("inet mine", "input", ""), "opens 2377/tcp"),
+        (|f| f.firewall.iptables = input(&[REJECT, OPEN]), "Warning the iptables chain INPUT has no rule that opens 2377/tcp, 4789/udp"),
+        (|f| f.firewall.nftables = Known(chain("inet mine", "input", "counter packets 0 bytes 0 reject").known().unwrap().replace("drop", "accept")), "opens 2377/tcp"),
         (|f| f.firewall.nftables = NeedsRoot, "Skipped could not check the nftables rules: that needs root"),
         (|f| f.firewall.ufw = Known(format!("{UFW}2377,4789/tcp  ALLOW IN  Anywhere")), "Warning ufw has no rule that opens 4789/udp"),
         (|f| (f.firewall.ufw, f.daemon) = (Known(UFW.into()), Daemon::Running(Running::default())), "Note ufw"),
@@ -131,6 +147,24 @@ fn each_fault_is_found_with_a_fix() {
         let found = findings(*change);
         assert!(found.contains(expected), "{expected}: {found}");
     }
+}
+
+#[test]
+fn a_closed_port_of_the_proxy_is_a_finding_of_the_firewall() {
+    let warning = "WARNING: the host's firewall closes the ingress's 80/tcp to visitors; fix: open it";
+    let running = Running {
+        warnings: vec![warning.into()],
+        ..Running::default()
+    };
+    let mut found = examine(&Facts {
+        daemon: Daemon::Running(running),
+        ..Facts::default()
+    });
+    found.retain(|finding| finding.check == "firewall" || finding.message.contains("80/tcp"));
+    assert!(
+        found.len() == 1 && found[0].message.contains("80/tcp"),
+        "{found:?}"
+    );
 }
 
 #[test]
