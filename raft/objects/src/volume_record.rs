@@ -140,6 +140,9 @@ pub struct VolumeQuery {
     /// The task that a change would create. The node reports only the data that its image would leave behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub successor: Option<Box<Task>>,
+    /// Protocols and addresses that a change would publish. The node reports only those that a program of its host has, as `PROTOCOL ADDRESS`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ports: Vec<(String, std::net::SocketAddr)>,
 }
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]

@@ -88,6 +88,9 @@ pub struct VolumePlan {
     pub volumes: Vec<PlannedVolume>,
     pub refusals: Vec<VolumeFinding>,
     pub notes: Vec<VolumeFinding>,
+    /// For new ports in host mode that programs of the nodes have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub port_refusals: Vec<VolumeFinding>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,6 +22,18 @@ pub async fn query(runner: &TaskRunner, query: &VolumeQuery) -> Result<Vec<Found
     if let Some(task) = &query.successor {
         return check_successor(runner, task).await;
     }
+    if !query.ports.is_empty() {
+        let (table, mut ports) = (runner.overlays.0.clone(), query.ports.clone());
+        let held = shoal_node_spawn::spawn_blocking(move || {
+            ports.retain(|(protocol, address)| table.is_held_by_program(protocol, *address));
+            ports
+        });
+        let found = |(protocol, address)| FoundVolume {
+            name: format!("{protocol} {address}"),
+            ..FoundVolume::default()
+        };
+        return Ok(held.await.map_err(temporary)?.into_iter().map(found).collect());
+    }
     if query.adopt {
         let services = BTreeSet::from_iter(query.services.clone());
         adopt(runner, move |service, _, _| services.contains(service)).await?;

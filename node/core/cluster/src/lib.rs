@@ -23,6 +23,7 @@ mod draft;
 mod enforcer;
 mod explain;
 pub mod failed_joins;
+pub mod held_ports;
 pub mod host_probes;
 pub mod http;
 pub mod images;

@@ -66,6 +66,12 @@ pub fn findings(plan: &Plan<'_>, volumes: &VolumePlan) -> Findings {
         refusals: volumes.refusals.iter().map(convert).collect(),
         notes: volumes.notes.iter().map(convert).collect(),
     };
+    for VolumeFinding { service, message } in &volumes.port_refusals {
+        let key = step(service).map_or(service.clone(), |step| {
+            format!("services.{}.ports", step.service.key)
+        });
+        findings.refusals.insert(Finding::new(key, message));
+    }
     // An earlier release, or a label that released one member, has separated a group. Each member stays with its own data.
     let mut first: BTreeMap<&str, &PlannedVolume> = BTreeMap::new();
     for volume in volumes.volumes.iter().filter(|volume| !volume.new) {

@@ -99,6 +99,17 @@ impl Ports {
         }
     }
 
+    /// Whether [`Ports::reserve`] would fail because of a program of the host.
+    pub fn is_held_by_program(&self, wanted: &HostPort) -> bool {
+        matches!(
+            self.reserve(wanted),
+            Err(Error::PortBusy {
+                source: BindError::InUse,
+                ..
+            })
+        )
+    }
+
     /// Returns how many of `sockets` more sockets fit below the descriptor limit. A sixteenth of the limit stays free, so that
     /// the daemon can still accept requests and start containers.
     pub fn room_for(sockets: usize) -> usize {

@@ -9,7 +9,7 @@ use shoal_node_core_network::netplan::{Mode, Protocol};
 use shoal_node_core_network::private;
 use shoal_node_drivers_network::{HostPort, Ports};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 pub(crate) type Wanted = (u16, String, String, u16, u16);
 
@@ -45,6 +45,18 @@ impl NetworkTable {
             }
         }
         Ok(())
+    }
+
+    /// Whether a program that is no container of this daemon has bound the port. Blocks.
+    pub fn is_held_by_program(&self, protocol: &str, address: SocketAddr) -> bool {
+        Protocol::parse(protocol).is_some_and(|protocol| {
+            self.inner.ports.is_held_by_program(&HostPort {
+                ips: vec![address.ip()],
+                first: address.port(),
+                last: address.port(),
+                protocol,
+            })
+        })
     }
 }
 

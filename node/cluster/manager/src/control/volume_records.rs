@@ -53,7 +53,9 @@ impl VolumeRecords for Control {
             None => survey::Reports::new(),
         };
         let refusals = crate::volumes::guard::preview(&self.manager, &request).await?;
-        request.reserve &= refusals.is_empty();
+        let port_refusals =
+            crate::volumes::guard::check_ports(&self.manager, &state, &request.services).await?;
+        request.reserve &= refusals.is_empty() && port_refusals.is_empty();
         'plans: loop {
             let state = ledger.current().await?;
             let (mut plan, proposals) = volumes::plan(&state, ledger.now(), &request, &reports);
@@ -62,6 +64,7 @@ impl VolumeRecords for Control {
             plan.refusals
                 .retain(|other| refusals.iter().all(|refusal| refusal.service != other.service));
             plan.refusals.extend(refusals.iter().cloned());
+            plan.port_refusals.clone_from(&port_refusals);
             for proposal in proposals {
                 match ledger.write(proposal.writes).await {
                     Ok(_) => {}

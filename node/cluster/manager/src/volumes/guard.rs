@@ -5,11 +5,12 @@ use crate::manager::Manager;
 use futures_util::future::try_join_all;
 use shoal_api_backend::Result;
 use shoal_api_types::swarm::{VolumeFinding, VolumePlanRequest};
+use shoal_node_core_cluster::held_ports;
 use shoal_node_core_cluster::images::is_exact;
 use shoal_node_core_cluster::volumes::{Guard, successors};
 use shoal_node_core_host::data::repository;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Service, ServiceImage, ServiceSpec, VolumeQuery, image_of};
+use shoal_raft_objects::{Node, Service, ServiceImage, ServiceSpec, VolumeQuery, image_of};
 
 /// Refusals that one error lists.
 const LISTED_MAX: usize = 10;
@@ -54,6 +55,41 @@ pub(crate) async fn preview(manager: &Manager, request: &VolumePlanRequest) -> R
         refusals.extend(try_join_all(checks).await?.into_iter().flatten());
     }
     Ok(refusals)
+}
+
+/// The refusals for ports in host mode. A node that does not respond counts as having them free.
+pub(crate) async fn check_ports(
+    manager: &Manager,
+    state: &State,
+    specs: &[ServiceSpec],
+) -> Result<Vec<VolumeFinding>> {
+    let ports = |spec| {
+        held_ports::new_ports(state, spec)
+            .into_iter()
+            .map(move |port| (spec, port))
+    };
+    let wanted = Vec::from_iter(specs.iter().flat_map(ports));
+    if wanted.is_empty() {
+        return Ok(Vec::new());
+    }
+    let query = VolumeQuery {
+        ports: wanted.iter().map(|(_, port)| port.clone()).collect(),
+        ..VolumeQuery::default()
+    };
+    let reports = super::gather(manager, state, &query, None).await?;
+    let refusals = wanted.iter().filter_map(|(spec, port)| {
+        let name = held_ports::name(port);
+        let holds = |node: &Node| {
+            reports
+                .get(&node.id)
+                .is_some_and(|all| all.iter().any(|found| found.name == name))
+        };
+        Some(VolumeFinding {
+            service: spec.name.clone(),
+            message: held_ports::refusal(state, spec, port, holds)?,
+        })
+    });
+    Ok(refusals.take(LISTED_MAX).collect())
 }
 
 /// Refuses an image that has moved a `VOLUME`. One that cannot be examined in time passes: its node checks it again before it

@@ -4,7 +4,7 @@ use super::{DEPLOY, Project};
 use crate::udp_flows::within_service;
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, Provider, World, eventually, run, run_ok};
-use std::net::UdpSocket;
+use std::net::{TcpListener, UdpSocket};
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -95,6 +95,20 @@ fn only_private_addresses_and_nodes_reach_a_databases_port() {
         await_open(&outsider, &first.public_address, port);
     }
     assert!(!reaches(&outsider, &first.public_address, 35432));
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_rootless_node_keeps_a_port_private() {
+    let mut c = Cluster::form_prepared(1, 0, |host| host.make_rootless());
+    let (neighbour, outsider) = (c.world.host(), c.world.outsider());
+    let node = &c.hosts[0];
+    Project::new(node, "data", DATABASES).expect(DEPLOY, 0, &[]);
+    await_open(&outsider, &node.address, 35432);
+    for port in [5432, 25432] {
+        await_open(&neighbour, &node.address, port);
+        assert!(!reaches(&outsider, &node.address, port), "{port}");
+    }
 }
 
 /// Sends one VXLAN frame with a UDP datagram to a container.
@@ -204,4 +218,27 @@ fn a_server_that_listens_on_its_host_name_is_reached() {
         first.docker_ok(&["kill", id]);
     }
     await_pages();
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_port_in_host_mode_that_the_host_has_is_refused_before_any_change() {
+    const GIT: &str = r#"
+x-idle: &idle {image: IMAGE, command: sleep 999, restart: always, stop_signal: SIGKILL, deploy: {update_config: {monitor: 300ms}}}
+services:
+  db: *idle
+  git: {<<: *idle, ports: [{target: 22, published: "22", mode: host}]}
+"#;
+    let c = Cluster::form(1, 0);
+    let sshd = c.hosts[0].within(|| TcpListener::bind("0.0.0.0:22")).unwrap();
+    let p = Project::new(&c.hosts[0], "forge", GIT);
+    p.expect(
+        DEPLOY,
+        1,
+        &["services.git.ports", "22/tcp on node host1", "move sshd"],
+    );
+    assert_eq!(p.docker("service ls -q"), "");
+    drop(sshd);
+    p.expect(DEPLOY, 0, &[]);
+    p.expect(DEPLOY, 0, &[]);
 }

@@ -96,6 +96,7 @@ pub fn plan(
         volumes: volumes.collect(),
         refusals: planner.refusals.into_iter().collect(),
         notes: planner.notes.into_iter().collect(),
+        port_refusals: Vec::new(),
     };
     let proposals = match request.reserve && plan.refusals.is_empty() {
         true => draft.finish(crate::PROPOSAL_WRITES_MAX),
