@@ -72,7 +72,9 @@ impl EventLoop {
         }
         log_error!("shoal-shim: killing process {}: its input was cut", process.pid);
         // It leads its group and is not reaped yet, so the number is still its own.
-        if let Some(group) = i32::try_from(process.pid).ok().and_then(Pid::from_raw) {
+        if process.reaper.is_none()
+            && let Some(group) = i32::try_from(process.pid).ok().and_then(Pid::from_raw)
+        {
             let _ = kill_process_group(group, Signal::KILL);
         }
         if let Err(error) = process.signal(libc::SIGKILL) {

@@ -74,6 +74,8 @@ pub struct EventLoop {
     pub controls: BTreeMap<u32, Control>,
     pub clients: BTreeMap<u32, Client>,
     pub processes: BTreeMap<u32, Process>,
+    /// The pidfds of the execs' reapers, which outlive their commands as long as those have descendants.
+    pub reapers: BTreeMap<u32, OwnedFd>,
     pub container: Container,
     pub log: Log,
     /// Tells of children that have ended, where some are not made here.
@@ -103,6 +105,7 @@ impl EventLoop {
             controls: BTreeMap::new(),
             clients: BTreeMap::new(),
             processes: BTreeMap::new(),
+            reapers: BTreeMap::new(),
             container,
             log,
             children: None,
@@ -193,7 +196,7 @@ impl EventLoop {
         let Some(process) = self.processes.get(&key) else {
             return;
         };
-        let watched = self.poll.add(&process.pidfd, Token::End(key), EventFlags::IN);
+        let watched = self.poll.add(process.end_fd(), Token::End(key), EventFlags::IN);
         if let Err(error) = watched {
             log_error!("shoal-shim: could not watch process {}: {error}", process.pid);
         }

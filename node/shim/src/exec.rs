@@ -1,12 +1,14 @@
 //! Running another process in the container.
 
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, SystemTime};
 
+use rustix::event::epoll::EventFlags;
 use shoal_node_drivers_runtime::{Child, Error, Stdio, exec};
 use shoal_node_drivers_shim::{Attach, Exec, Reply, Running, StartError, start_ticks};
 
 use crate::event_loop::{CONTAINER, EventLoop, Gate};
+use crate::poll::Token;
 use crate::process::{Ends, Process, streams};
 
 /// A process that has not come to its exec by then never will: its group is frozen.
@@ -87,19 +89,29 @@ impl EventLoop {
             cgroup: birth,
             nested_cgroup: &nested_cgroup,
             join,
+            reaper: exec.reaper,
         };
         // SAFETY: the only other threads are workers, which hold no lock that the child uses.
         let mut child = unsafe { exec::spawn(config) }.map_err(not_started)?;
+        let reaper = exec.reaper.then(|| child.pidfd.try_clone()).transpose();
+        let reaper = reaper.map_err(|e| {
+            child.kill();
+            Reply::Refused(format!("watch the exec's parent: {e}"))
+        })?;
         let run = |child: &mut Child| -> Result<(), Error> {
             child.limit_waits(PREPARE_MAX)?;
-            // Said at once: the process does not have to stop at its gate.
-            child.go()?;
             child.wait_ready()?;
+            child.go()?;
             child.wait_exec()
         };
-        if let Err(error) = run(&mut child) {
+        let started = run(&mut child);
+        let is_stuck = started.is_err() && is_frozen();
+        if let Some(reaper) = reaper {
+            self.watch_reaper(reaper);
+        }
+        if let Err(error) = started {
             // On cgroup v1 a frozen process dies only when it is thawed, so the event loop must not wait for it.
-            if is_frozen()
+            if is_stuck
                 && let Ok(process) = Process::new(Some(exec.id), &mut child, ends, input_once)
                 && process.signal(libc::SIGKILL).is_ok()
             {
@@ -115,6 +127,15 @@ impl EventLoop {
             Reply::Refused(format!("set up the exec's streams: {e}"))
         })?;
         Ok(self.keep_exec(process))
+    }
+
+    /// The container's process 1 cannot end before the shim has reaped its children in that PID namespace.
+    fn watch_reaper(&mut self, pidfd: OwnedFd) {
+        let key = self.new_key();
+        if let Err(error) = self.poll.add(&pidfd, Token::End(key), EventFlags::IN) {
+            log_error!("shoal-shim: could not watch an exec's parent: {error}");
+        }
+        self.reapers.insert(key, pidfd);
     }
 
     fn keep_exec(&mut self, process: Process) -> (u32, Running) {

@@ -1,7 +1,9 @@
 //! Ends: of an exec, and of the container.
 
+use std::os::fd::AsFd;
 use std::time::{Duration, Instant, SystemTime};
 
+use rustix::process::{WaitId, WaitIdOptions, waitid};
 use shoal_node_drivers_shim::{Exit, FALLBACK_EXIT_NAME, Notice, SOCKET_NAME, STATE_NAME, write_exit};
 
 use crate::event_loop::{CONTAINER, ENDED_MAX, EventLoop};
@@ -15,6 +17,12 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 impl EventLoop {
     /// Process `key` has something to tell about its life.
     pub fn ended(&mut self, key: u32) {
+        if let Some(reaper) = self.reapers.remove(&key) {
+            self.poll.remove(&reaper);
+            let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
+            let _ = waitid(WaitId::PidFd(reaper.as_fd()), options);
+            return;
+        }
         let Some(code) = self.processes.get(&key).and_then(|p| p.reap()) else {
             return;
         };
@@ -127,7 +135,7 @@ impl EventLoop {
             }
         }
         let mut process = self.processes.remove(&key)?;
-        self.poll.remove(&process.pidfd);
+        self.poll.remove(process.end_fd());
         let pipes = process.output.iter_mut().chain([&mut process.input]);
         for pipe in pipes.filter_map(Option::take) {
             self.poll.remove(&pipe);

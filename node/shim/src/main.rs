@@ -37,6 +37,7 @@ mod poll;
 mod process;
 mod queue;
 mod start;
+mod tree;
 mod watchdog;
 mod worker;
 

@@ -1,12 +1,12 @@
 //! A process that the shim looks after (the container's first one or an exec) and the shim's ends of its streams.
 
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use rustix::pipe::{PipeFlags, pipe_with};
-use shoal_node_drivers_runtime::{Child, Stdio};
+use shoal_node_drivers_runtime::{Child, Reaper, Stdio};
 use shoal_node_drivers_shim::Attach;
 
 use crate::pipe::{Pipe, Pipes};
@@ -17,6 +17,8 @@ pub struct Process {
     pub exec: Option<String>,
     pub pid: u32,
     pub pidfd: OwnedFd,
+    /// Its parent, if that is not the shim.
+    pub reaper: Option<Reaper>,
     pub tty: bool,
     /// Standard output (or the terminal) and standard error, while they are open.
     pub output: [Option<Pipe>; 2],
@@ -72,7 +74,9 @@ impl Process {
     /// `child` is ready: if it has a terminal, it has reported it.
     pub fn new(exec: Option<String>, child: &mut Child, ends: Ends, input_once: bool) -> io::Result<Self> {
         let (pidfd, console) = (child.pidfd.try_clone()?, child.console.take());
-        Self::over(exec, (child.pid, pidfd), console, ends, input_once)
+        let mut process = Self::over(exec, (child.pid, pidfd), console, ends, input_once)?;
+        process.reaper = child.reaper.take();
+        Ok(process)
     }
 
     /// A child of ours by pid and descriptor, whoever made it.
@@ -95,6 +99,7 @@ impl Process {
             exec,
             pid,
             pidfd,
+            reaper: None,
             tty,
             output: [pipe(stdout)?, pipe(stderr)?],
             held: [false; 2],
@@ -143,8 +148,20 @@ impl Process {
         rustix::termios::tcsetwinsize(terminal.as_fd(), size)
     }
 
+    /// Readable once [`Self::reap`] has an exit code.
+    pub fn end_fd(&self) -> BorrowedFd<'_> {
+        self.reaper.as_ref().map_or(&self.pidfd, |reaper| &reaper.exit).as_fd()
+    }
+
+    /// SIGKILL for an exec with a reaper also kills everything that it has started.
     pub fn signal(&self, signal: i32) -> io::Result<()> {
         use std::os::fd::AsRawFd;
+        if let Some(reaper) = self.reaper.as_ref().filter(|_| signal == libc::SIGKILL) {
+            crate::tree::kill_below(reaper.pid);
+            // The command may be reaped by now.
+            let _ = rustix::process::pidfd_send_signal(&self.pidfd, rustix::process::Signal::KILL);
+            return Ok(());
+        }
         // SAFETY: takes numbers and a null pointer; any signal number is checked by the kernel.
         let done = unsafe {
             libc::syscall(
@@ -172,6 +189,9 @@ impl Process {
     /// Reap it: its exit code as Docker counts. `None` if it has not ended.
     pub fn reap(&self) -> Option<i32> {
         use rustix::process::{WaitId, WaitIdOptions};
+        if let Some(reaper) = &self.reaper {
+            return reaper.exit_code();
+        }
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG;
         let status = rustix::process::waitid(WaitId::PidFd(self.pidfd.as_fd()), options).ok()??;
         status

@@ -2,7 +2,7 @@
 //! reads "end of file" when the exec has happened.
 //!
 //! ```text
-//! child → parent: console (with a descriptor) · mounted · ready · failed(code, text)      parent → child: one byte per step
+//! child → parent: command, console (with a descriptor) · mounted · ready · failed(code, text)      parent → child: one byte per step
 //! ```
 
 use std::io::{IoSlice, IoSliceMut};
@@ -31,6 +31,8 @@ pub enum Step {
 /// What the child tells the parent.
 #[derive(Debug)]
 pub enum Report {
+    /// The pidfd of a reaper's child, which sends all further reports.
+    Command(OwnedFd),
     Console(OwnedFd),
     /// The mounts are in place and the root is not entered yet. Sent only if there are hooks to run on the host.
     Mounted,
@@ -40,6 +42,7 @@ pub enum Report {
     Closed,
 }
 
+const COMMAND: u8 = b'C';
 const CONSOLE: u8 = b'T';
 const MOUNTED: u8 = b'M';
 const READY: u8 = b'R';
@@ -99,18 +102,27 @@ pub fn report_failure(socket: BorrowedFd<'_>, error: &Error) {
 }
 
 pub fn report_console(socket: BorrowedFd<'_>, master: BorrowedFd<'_>) -> Result<()> {
+    send_descriptor(socket, CONSOLE, master).map_err(doing("send the terminal to the shim"))
+}
+
+pub fn report_command(socket: BorrowedFd<'_>) -> Result<()> {
+    rustix::process::pidfd_open(rustix::process::getpid(), rustix::process::PidfdFlags::empty())
+        .and_then(|pidfd| send_descriptor(socket, COMMAND, pidfd.as_fd()))
+        .map_err(doing("report to the shim"))
+}
+
+fn send_descriptor(socket: BorrowedFd<'_>, report: u8, fd: BorrowedFd<'_>) -> Result<(), Errno> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = SendAncillaryBuffer::new(&mut space);
-    let fds = [master];
+    let fds = [fd];
     control.push(SendAncillaryMessage::ScmRights(&fds));
     rustix::net::sendmsg(
         socket,
-        &[IoSlice::new(&[CONSOLE])],
+        &[IoSlice::new(&[report])],
         &mut control,
         SendFlags::NOSIGNAL,
     )
     .map(drop)
-    .map_err(doing("send the terminal to the shim"))
 }
 
 /// The parent: the child's next report.
@@ -133,12 +145,13 @@ pub fn next(socket: BorrowedFd<'_>) -> Result<Report> {
             Err(e) => return Err(doing("read from the container's process")(e)),
         }
     };
-    let console = control.drain().find_map(|message| match message {
+    let descriptor = control.drain().find_map(|message| match message {
         RecvAncillaryMessage::ScmRights(mut fds) => fds.next(),
         _ => None,
     });
-    Ok(match (&packet[..length], console) {
+    Ok(match (&packet[..length], descriptor) {
         ([], _) => Report::Closed,
+        ([COMMAND], Some(fd)) => Report::Command(fd),
         ([CONSOLE], Some(fd)) => Report::Console(fd),
         ([MOUNTED], _) => Report::Mounted,
         ([READY], _) => Report::Ready,

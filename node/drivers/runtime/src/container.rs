@@ -58,6 +58,10 @@ pub struct Child {
     pub console: Option<OwnedFd>,
     /// Its root. Taking down an overlay syncs the file system below it and waits for that; who keeps this decides when.
     pub root: Option<OwnedFd>,
+    /// The parent of an exec. `pid` and `pidfd` are the reaper's until the command has reported itself.
+    pub reaper: Option<crate::Reaper>,
+    /// The command's OOM score, which its reaper does not get.
+    pub(crate) oom_score_adj: Option<i32>,
     socket: OwnedFd,
 }
 
@@ -161,6 +165,8 @@ impl Child {
             pidfd,
             console: None,
             root: None,
+            reaper: None,
+            oom_score_adj: None,
             socket,
         }
     }
@@ -174,7 +180,11 @@ impl Child {
 
     /// Wait until it stands at the gate. If it failed on the way it is dead and reaped.
     pub fn wait_ready(&mut self) -> Result<()> {
-        self.wait_for_pause()
+        self.wait_for_pause()?;
+        if self.reaper.is_some() {
+            set_oom_score_adj(self.pid, self.oom_score_adj).inspect_err(|_| self.kill())?;
+        }
+        Ok(())
     }
 
     fn run_host_hooks(&mut self, spec: &Spec, bundle: hooks::Bundle<'_>) -> Result<()> {
@@ -187,6 +197,10 @@ impl Child {
     fn wait_for_pause(&mut self) -> Result<()> {
         loop {
             match channel::next(self.socket.as_fd())? {
+                Report::Command(pidfd) => {
+                    // The command may have failed already. Its next report then says why.
+                    (self.pid, self.pidfd) = (sys::pid_of(pidfd.as_fd()).unwrap_or(0), pidfd);
+                }
                 Report::Console(master) => self.console = Some(master),
                 Report::Mounted | Report::Ready => return Ok(()),
                 Report::Failed(error) => {
@@ -220,7 +234,7 @@ impl Child {
         }
     }
 
-    /// Kill and reap it.
+    /// Kills it, and reaps it unless a reaper does.
     pub fn kill(&self) {
         let _ = rustix::process::pidfd_send_signal(&self.pidfd, rustix::process::Signal::KILL);
         let id = rustix::process::WaitId::PidFd(self.pidfd.as_fd());

@@ -4,11 +4,13 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
 use oci_spec::runtime::Process;
 use rustix::fs::{Mode, OFlags};
+use rustix::pipe::{PipeFlags, pipe_with};
 
 use crate::channel;
 use crate::container::{Child, join_groups, set_size};
 use crate::error::{Error, Result, doing};
 use crate::process::{NewProcess, Stdio, set_oom_score_adj};
+use crate::reaper::{self, Reaper};
 use crate::seccomp::Program;
 use crate::{console, sys};
 
@@ -27,10 +29,12 @@ pub struct Config<'a> {
     pub nested_cgroup: &'a dyn Fn() -> Result<OwnedFd>,
     /// Files of the container's version 1 groups, as in `container::Config`.
     pub join: Vec<OwnedFd>,
+    /// Gives the command a [`Reaper`] as its parent.
+    pub reaper: bool,
 }
 
 /// Clone a process into the container's pid namespace; it joins the others itself. Continue with
-/// [`Child::wait_ready`], [`Child::go`] and [`Child::wait_exec`].
+/// [`Child::wait_ready`], [`Child::go`] and [`Child::wait_exec`]. The caller reaps a [`Reaper`].
 ///
 /// # Safety
 /// No other thread may hold a lock that the child uses, such as the allocator's.
@@ -44,6 +48,7 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
         cgroup,
         nested_cgroup,
         join,
+        reaper,
     } = config;
     let new_process = NewProcess::new(process, seccomp, None, false)?;
     let namespaces = foreign_namespaces(target_pid)?;
@@ -52,6 +57,8 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
         crate::idmap::own(&stdio, &map, process.user().uid());
     }
     let (ours, theirs) = channel::pair()?;
+    let exit = reaper.then(|| pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK));
+    let (exit_reader, exit_writer) = exit.transpose().map_err(doing("create a pipe"))?.unzip();
     let needs_helper = shoal_node_os::userns::is_inside();
     let clone = if needs_helper {
         sys::clone3_sibling
@@ -79,7 +86,7 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
     };
     match cloned? {
         sys::Cloned::Child => {
-            drop(ours);
+            drop((ours, exit_reader));
             child(
                 new_process,
                 stdio,
@@ -87,11 +94,16 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
                 namespaces & !libc::CLONE_NEWPID,
                 &join,
                 theirs,
+                exit_writer,
             )
         }
         sys::Cloned::Parent { pid, pidfd } => {
-            let child = Child::new(pid, pidfd, ours);
-            set_oom_score_adj(pid, new_process.oom_score_adj).inspect_err(|_| child.kill())?;
+            let mut child = Child::new(pid, pidfd, ours);
+            child.reaper = exit_reader.map(|exit| Reaper { pid, exit });
+            child.oom_score_adj = new_process.oom_score_adj;
+            if !reaper {
+                set_oom_score_adj(pid, child.oom_score_adj).inspect_err(|_| child.kill())?;
+            }
             Ok(child)
         }
     }
@@ -141,6 +153,7 @@ fn child(
     namespaces: i32,
     groups: &[OwnedFd],
     socket: OwnedFd,
+    exit: Option<OwnedFd>,
 ) -> ! {
     let run = std::panic::AssertUnwindSafe(|| {
         let error = match join(
@@ -150,6 +163,7 @@ fn child(
             namespaces,
             groups,
             socket.as_fd(),
+            exit,
         ) {
             Ok(()) => new_process.become_process(socket.as_fd()),
             Err(error) => error,
@@ -167,8 +181,14 @@ fn join(
     namespaces: i32,
     groups: &[OwnedFd],
     socket: BorrowedFd<'_>,
+    exit: Option<OwnedFd>,
 ) -> Result<()> {
     join_groups(groups)?;
+    if let Some(exit) = exit {
+        // SAFETY: a cloned process has one thread.
+        unsafe { reaper::fork(exit, || enter(target, namespaces)) }?;
+        channel::report_command(socket)?;
+    }
     // This process is already visible to the container's: it must hold nothing of the shim's (CVE-2016-9962).
     new_process.open_attributes()?;
     let mut kept = vec![target.as_raw_fd(), socket.as_raw_fd()];
@@ -186,11 +206,7 @@ fn join(
     unsafe { sys::close_others(&mut kept) };
     sys::cloexec_from(3).map_err(doing("set close-on-exec on descriptors"))?;
     rustix::process::setsid().map_err(doing("setsid"))?;
-    sys::setns(target, namespaces).map_err(doing("enter the container's namespaces"))?;
-    if namespaces & libc::CLONE_NEWUSER != 0 {
-        sys::setresgid(0).map_err(doing("switch to group 0 in the user namespace"))?;
-        sys::setresuid(0).map_err(doing("switch to user 0 in the user namespace"))?;
-    }
+    enter(target, namespaces)?;
     let (stdio, terminal) = match stdio {
         Stdio::Files(files) => (files, false),
         Stdio::Terminal(size) => {
@@ -213,4 +229,13 @@ fn join(
         }
     };
     new_process.connect(&[stdio[0].as_fd(), stdio[1].as_fd(), stdio[2].as_fd()], terminal)
+}
+
+fn enter(target: BorrowedFd<'_>, namespaces: i32) -> Result<()> {
+    sys::setns(target, namespaces).map_err(doing("enter the container's namespaces"))?;
+    if namespaces & libc::CLONE_NEWUSER != 0 {
+        sys::setresgid(0).map_err(doing("switch to group 0 in the user namespace"))?;
+        sys::setresuid(0).map_err(doing("switch to user 0 in the user namespace"))?;
+    }
+    Ok(())
 }

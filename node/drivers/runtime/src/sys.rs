@@ -74,6 +74,13 @@ pub fn setns(fd: BorrowedFd<'_>, kind: i32) -> Result<(), Errno> {
     result(unsafe { libc::syscall(libc::SYS_setns, fd.as_raw_fd(), kind) }).map(drop)
 }
 
+/// The id of a process in this one's PID namespace, unless it has been reaped.
+pub fn pid_of(pidfd: BorrowedFd<'_>) -> Option<u32> {
+    let info = std::fs::read_to_string(format!("/proc/self/fdinfo/{}", pidfd.as_raw_fd())).ok()?;
+    let pid = info.lines().find_map(|line| line.strip_prefix("Pid:"))?;
+    pid.trim().parse().ok()
+}
+
 pub fn unshare(flags: i32) -> Result<(), Errno> {
     // SAFETY: takes a number only; CLONE_FILES and CLONE_VM are not among the callers' flags.
     result(unsafe { libc::syscall(libc::SYS_unshare, flags) }).map(drop)

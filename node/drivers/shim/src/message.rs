@@ -83,6 +83,10 @@ pub struct Exec {
     pub attach: Attach,
     /// Run without the container's seccomp program (`exec --privileged`).
     pub unconfined: bool,
+    /// Gives the process a parent inside the container that collects its orphans, so that process 1 sees none.
+    /// SIGKILL then ends all its descendants. An external runtime cannot do this.
+    #[serde(default)]
+    pub reaper: bool,
 }
 
 /// A container whose first process exists.

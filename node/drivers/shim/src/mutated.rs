@@ -18,6 +18,7 @@ fn frames() {
             guard_input: false,
         },
         unconfined: false,
+        reaper: false,
     };
     let mut seeds: Vec<Vec<u8>> = [
         Request::Status,

@@ -8,6 +8,7 @@ use shoal_api_cri::{ExecSyncRequest, ExecSyncResponse, MESSAGE_BYTES_MAX};
 use shoal_api_streaming::{Streams, TerminalSize};
 use shoal_api_types::exec::ExecCreateRequest;
 use shoal_node_drivers_shim::Attach;
+use shoal_node_engine::ExecKind;
 use std::future::pending;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
@@ -40,7 +41,7 @@ impl Runtime {
             ..Default::default()
         };
         let mut exec = pods
-            .exec(&container.handle, command)
+            .exec(&container.handle, command, ExecKind::Check)
             .await
             .map_err(|error| failed("exec in container", container.id())(error.message))?;
         let mut output = exec.stream.take().map(|stream| Output::new(stream, false));
@@ -91,10 +92,11 @@ impl shoal_api_streaming::Runtime for Runtime {
                 .map(|size| [size.height.into(), size.width.into()]),
             ..Default::default()
         };
+        let kind = if tty { ExecKind::HangUp } else { ExecKind::Attached };
         let mut exec = self
             .engine
             .pods
-            .exec(&container.handle, request)
+            .exec(&container.handle, request, kind)
             .await
             .map_err(|error| error.message)?;
         if let Some(stream) = exec.stream.take() {

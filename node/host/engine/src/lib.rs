@@ -65,7 +65,7 @@ pub use config::{Config, Defaults, ImageGc, Live, OWN_RUNTIMES, Proxies, Runtime
 pub use containers::{Containers, FreezeBroken, Frozen, Reading, UsageCache, stop_without_daemon};
 pub use engine::Engine;
 pub use events::Events;
-pub use execs::Execs;
+pub use execs::{ExecKind, Execs};
 pub use home::{Error as HomeError, Home};
 pub use images::{Exchange, ImagesService, NeededImages, ServiceImages};
 pub use launch::{Supplied, SuppliedLease, TaskFiles};

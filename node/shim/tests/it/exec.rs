@@ -122,3 +122,55 @@ async fn refusals_and_detached_execs() {
     within(shim.exited()).await;
     assert!(shim.exec(world.exec("f", &input, &["true"])).await.is_err());
 }
+
+#[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+async fn a_reaper_leaves_nothing_to_the_first_process() {
+    let world = World::new();
+    // It reaps nothing, so an orphan would stay as a zombie.
+    let input = world.input(&["sleep", "1000"]);
+    let (shim, _) = world.idle(Some(input.clone())).await;
+    let start = async |id: &str, args: &[&str]| {
+        let mut exec = world.exec(id, &input, args);
+        exec.reaper = true;
+        shim.exec(exec).await
+    };
+    let Err(Error::NotStarted(error)) = start("missing", &["foo"]).await else {
+        panic!("it started");
+    };
+    assert_eq!(error.code, 127);
+
+    let script = "(sleep 0.1 &); sleep 0.05; exit 3";
+    let mut handle = start("parent", &["sh", "-c", script]).await.unwrap();
+    let output = collect(handle.stream.take().unwrap(), false, handle.exited()).await;
+    assert_eq!(output.exit.code, 3);
+
+    let script = "setsid sleep 900 & (sleep 901 &); sleep 902 | (echo; while :; do sleep 903 & sleep 0.05; done)";
+    let mut handle = start("tree", &["sh", "-c", script]).await.unwrap();
+    within(handle.stream.as_mut().unwrap().read_u8()).await.unwrap();
+    let status = std::fs::read_to_string(format!("/proc/{}/status", handle.pid)).unwrap();
+    assert!(status.starts_with("Name:\tsh\n"), "{status}");
+    let reaper = status.lines().find_map(|line| line.strip_prefix("PPid:\t")).unwrap();
+    let is_confined = || {
+        let status = std::fs::read_to_string(format!("/proc/{reaper}/status")).unwrap();
+        status.contains("CapEff:\t0000000000000020\n") && status.contains("Seccomp:\t2\n")
+    };
+    within(async {
+        while !is_confined() {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+    handle.signal(libc::SIGKILL).await.unwrap();
+    assert_eq!(within(handle.exited()).await.code, 137);
+    within(async {
+        while world.exec_sh(&shim, "ps", &input, "set /proc/[0-9]*; echo $#").await.stdout != "2\n" {}
+    })
+    .await;
+
+    // A reaper that outlives its command does not delay the container's end.
+    let handle = start("daemon", &["sh", "-c", "sleep 904 &"]).await.unwrap();
+    assert_eq!(within(handle.exited()).await.code, 0);
+    shim.signal(9).await.unwrap();
+    within(shim.exited()).await;
+}

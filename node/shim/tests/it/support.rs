@@ -211,6 +211,7 @@ impl World {
             size: None,
             attach: OUTPUT,
             unconfined: false,
+            reaper: false,
         }
     }
 

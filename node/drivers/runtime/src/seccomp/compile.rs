@@ -22,10 +22,10 @@ use oci_spec::runtime::{
 use super::bpf::{ARCH, Instruction, JEQ, JGE, JGT, NR, and, argument, branch, jump, load, ret};
 use super::{Error, Program, table, table_arm};
 
-const AUDIT_ARCH_X86_64: u32 = 0xc000_003e;
+pub(super) const AUDIT_ARCH_X86_64: u32 = 0xc000_003e;
 const AUDIT_ARCH_I386: u32 = 0x4000_0003;
 const X32_BIT: u32 = 0x4000_0000;
-const AUDIT_ARCH_AARCH64: u32 = 0xc000_00b7;
+pub(super) const AUDIT_ARCH_AARCH64: u32 = 0xc000_00b7;
 const AUDIT_ARCH_ARM: u32 = 0x4000_0028;
 /// From here on an architecture has numbers of its own; all others grow with the kernel.
 const OWN_NUMBERS: u32 = 0xf_0000;

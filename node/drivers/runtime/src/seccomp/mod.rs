@@ -49,6 +49,22 @@ pub enum Error {
 const MAGIC: &[u8; 8] = b"shscmp01";
 
 impl Program {
+    /// A filter for one of our own processes: any other call, and any call of another ABI, fails with EPERM.
+    pub(crate) fn allowing(calls: &[libc::c_long]) -> Self {
+        use bpf::{ARCH, JEQ, NR, branch, load, ret};
+        let arch = match cfg!(target_arch = "aarch64") {
+            true => compile::AUDIT_ARCH_AARCH64,
+            false => compile::AUDIT_ARCH_X86_64,
+        };
+        let deny = vec![ret(libc::SECCOMP_RET_ERRNO | libc::EPERM as u32)];
+        let by_number = calls.iter().fold(deny.clone(), |others, &call| {
+            branch(JEQ, call as u32, others, vec![ret(libc::SECCOMP_RET_ALLOW)])
+        });
+        let native = [vec![load(NR)], by_number].concat();
+        let code = [vec![load(ARCH)], branch(JEQ, arch, deny, native)].concat();
+        Self { flags: 0, code }
+    }
+
     /// Write the program to `path`, atomically: a reader never sees half of it. Several may do so at once.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
         let mut bytes = MAGIC.to_vec();

@@ -4,6 +4,7 @@ mod detach;
 mod ending;
 mod framing;
 mod input_end;
+mod kind;
 mod reading;
 mod session;
 mod stalled;
@@ -12,7 +13,7 @@ mod table;
 pub use detach::{Detachable, Keys};
 pub(crate) use ending::ending_after;
 pub(crate) use input_end::confirming;
-pub use session::kill as kill_session;
+pub use kind::ExecKind;
 pub(crate) use stalled::failing_if_stalled;
 pub use table::{Entry, State, Table};
 
@@ -86,7 +87,14 @@ impl Execs {
         }
         // Also for a command that cannot be started, as in Docker.
         self.emit("exec_start", &view, id, &entry.request.cmd, None);
-        match self.make(&view, id, &entry.request, start, detached).await {
+        let request = &entry.request;
+        let has_streams = request.attach_stdin || request.attach_stdout || request.attach_stderr;
+        let kind = match (detached || !has_streams, start.hang_up) {
+            (true, _) => ExecKind::Detached,
+            (false, true) => ExecKind::HangUp,
+            (false, false) => ExecKind::Attached,
+        };
+        match self.make(&view, id, request, start, kind).await {
             Ok(exec) => Ok((exec, entry.request.tty)),
             Err((code, e)) => {
                 self.table.ended(id, code, 0);
@@ -118,7 +126,7 @@ impl Execs {
         id: &str,
         request: &Arc<ExecCreateRequest>,
         start: &ExecStartRequest,
-        detached: bool,
+        kind: ExecKind,
     ) -> Result<shim::ExecHandle, (i32, crate::error::Error)> {
         let shim = view.shim.clone().ok_or((
             126,
@@ -145,7 +153,7 @@ impl Execs {
             .or(request.console_size)
             .filter(|_| request.tty);
         let side = |n: u32| u16::try_from(n).unwrap_or(u16::MAX);
-        let attach = if detached {
+        let attach = if kind == ExecKind::Detached {
             shim::Attach::default()
         } else {
             shim::Attach {
@@ -157,13 +165,16 @@ impl Execs {
             }
         };
         let exec = shim::Exec {
-            id: table::id_in_shim(id, attach.any()),
+            id: kind.id_in_shim(id),
             process,
             tty: request.tty,
             size: size.map(|[height, width]| (side(width), side(height))),
             attach,
             // As in Docker, `--privileged` adds only capabilities.
             unconfined: false,
+            // Every exec that Shoal may end. The others look as they do in Docker.
+            reaper: matches!(kind, ExecKind::HangUp | ExecKind::Check)
+                || (attach.stdin && attach.guard_input && !request.tty),
         };
         // An exec in a frozen cgroup blocks the shim, and an external runtime refuses it.
         shim.holds_ended().await;
@@ -203,16 +214,56 @@ impl Execs {
             else {
                 return;
             };
-            let sent = blocking(move || {
-                let cgroup = this.groups.of(&this.registry.get(&container)?.view().record)?;
-                session::hang_up(exec.pid, &cgroup.pids().map_err(internal)?);
-                Ok(())
-            });
-            if let Err(error) = sent.await {
-                tracing::warn!(id, %error, "could not hang up an exec");
+            if let Ok(container) = this.registry.get(&container) {
+                this.hang_up(&container.view().record, &exec).await;
             }
         });
         stream
+    }
+
+    async fn hang_up(&self, record: &Arc<Record>, exec: &shim::ExecHandle) {
+        let (groups, record, leader) = (self.groups.clone(), record.clone(), exec.pid);
+        let sent = blocking(move || {
+            session::hang_up(leader, &groups.of(&record)?.pids().map_err(internal)?);
+            Ok(())
+        });
+        if let Err(error) = sent.await {
+            tracing::warn!(id = exec.id(), %error, "could not hang up an exec");
+        }
+    }
+
+    /// Kills an exec with the processes that it has started.
+    pub(crate) async fn kill(&self, record: &Arc<Record>, exec: &shim::ExecHandle) {
+        // Fails if the process has exited.
+        let _ = exec.signal(9).await;
+        // Without a reaper, as under an external runtime, that has killed only the first process.
+        let (groups, record, leader) = (self.groups.clone(), record.clone(), exec.pid);
+        let killed = blocking(move || {
+            let cgroup = groups.of(&record)?;
+            session::kill(leader, || cgroup.pids().unwrap_or_default());
+            Ok(())
+        });
+        if let Err(error) = killed.await {
+            tracing::debug!(id = exec.id(), %error, "could not list the child processes of an exec");
+        }
+    }
+
+    /// Takes over the execs of an earlier daemon. All but the detached ones have lost their streams, and stay unknown as in
+    /// Docker: their clients would read any state but a failure as success.
+    pub(crate) fn readopt(&self, record: &Arc<Record>, execs: Vec<shim::ExecHandle>) {
+        for exec in execs {
+            let (this, record) = (self.clone(), record.clone());
+            match ExecKind::split(exec.id()) {
+                (ExecKind::Attached, _) => {}
+                (ExecKind::Detached, id) => self.table.readopt(id.to_owned(), &record.id, exec),
+                (ExecKind::HangUp, _) => {
+                    shoal_node_spawn::spawn(async move { this.hang_up(&record, &exec).await });
+                }
+                (ExecKind::Check, _) => {
+                    shoal_node_spawn::spawn(async move { this.kill(&record, &exec).await });
+                }
+            }
+        }
     }
 
     fn emit(&self, action: &str, view: &View, exec: &str, cmd: &[String], exit_code: Option<i32>) {

@@ -13,12 +13,6 @@ use tokio::sync::Notify;
 const ENDED_FOR: Duration = Duration::from_secs(300);
 /// More than this are never kept; the oldest that ended go first.
 const KEPT_MAX: usize = 8192;
-/// Marks an exec without streams for the next daemon. It is part of the id, so that shims of any release keep it.
-const DETACHED: &str = ".detached";
-
-pub fn id_in_shim(id: &str, is_attached: bool) -> String {
-    format!("{id}{}", if is_attached { "" } else { DETACHED })
-}
 
 #[derive(Clone, Default)]
 pub struct Table {
@@ -151,21 +145,15 @@ impl Table {
         self.changed.notify_waiters();
     }
 
-    /// Adopts the detached execs of an earlier daemon, without their requests. The others have lost their streams, and stay
-    /// unknown as in Docker: their clients would read any state but a failure as success.
-    pub fn readopt(&self, container: &str, handles: Vec<ExecHandle>) {
-        for handle in handles {
-            let Some(id) = handle.id().strip_suffix(DETACHED).map(str::to_owned) else {
-                continue;
-            };
-            let entry = Entry {
-                container: container.into(),
-                request: Arc::default(),
-                state: State::Running(Arc::new(handle)),
-            };
-            self.execs.lock().insert(id.clone(), entry);
-            self.watch(id);
-        }
+    /// Adopts a detached exec of an earlier daemon, without its request.
+    pub fn readopt(&self, id: String, container: &str, handle: ExecHandle) {
+        let entry = Entry {
+            container: container.into(),
+            request: Arc::default(),
+            state: State::Running(Arc::new(handle)),
+        };
+        self.execs.lock().insert(id.clone(), entry);
+        self.watch(id);
     }
 
     /// Notes the end of a running exec when it comes.

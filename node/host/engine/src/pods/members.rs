@@ -101,21 +101,18 @@ impl Pods {
     }
 
     /// Starts a process in a container. It gets no events and no entry among Docker's execs, which probes would flood.
-    pub async fn exec(&self, container: &Handle, request: ExecCreateRequest) -> Result<ExecHandle> {
+    pub async fn exec(&self, container: &Handle, request: ExecCreateRequest, kind: execs::ExecKind) -> Result<ExecHandle> {
         let (view, id, start) = (container.view(), ids::new(), ExecStartRequest::default());
         execs::running(&view, container.id())?;
         let execs = &self.containers.actors.execs;
-        let made = execs.make(&view, &id, &Arc::new(request), &start, false).await;
+        let made = execs.make(&view, &id, &Arc::new(request), &start, kind).await;
         made.map_err(|(_, error)| error)
     }
 
     /// Kills an exec with the processes that it has started.
     pub async fn kill_exec(&self, container: &Handle, exec: &ExecHandle) {
-        // Fails if the process has exited.
-        let _ = exec.signal(9).await;
-        let (containers, id, leader) = (self.containers.clone(), container.id().to_owned(), exec.pid);
-        let kill = move || execs::kill_session(leader, || containers.process_ids(&id).unwrap_or_default());
-        let _ = shoal_node_spawn::spawn_blocking(kill).await;
+        let execs = &self.containers.actors.execs;
+        execs.kill(&container.view().record, exec).await;
     }
 
     /// `None` unless the container is running. Blocks.

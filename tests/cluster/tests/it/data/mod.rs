@@ -18,6 +18,7 @@ mod mishaps;
 mod neighbours;
 mod own_disks;
 mod owners;
+mod process_one;
 mod recovery;
 mod released_commands;
 mod restore;

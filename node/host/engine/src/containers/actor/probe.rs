@@ -1,7 +1,6 @@
 //! Health checks of one run: probes in the container at their pace, one at a time, and what their results mean.
 
 use super::{Actor, Services};
-use crate::blocking::blocking;
 use crate::control_groups::ControlGroups;
 use crate::metrics::METRICS;
 use crate::state::{HealthRun, Input, Record, Run, View};
@@ -179,7 +178,7 @@ async fn probe(
     emit("exec_start", &request.cmd, None);
     let made = services
         .execs
-        .make(view, &id, request, &ExecStartRequest::default(), false)
+        .make(view, &id, request, &ExecStartRequest::default(), execs::ExecKind::Check)
         .await;
     let mut exec = match made {
         Ok(exec) => exec,
@@ -212,8 +211,7 @@ async fn probe(
             )
         }
         None => {
-            let _ = exec.signal(9).await;
-            end_children(&services.groups, view, exec.pid).await;
+            services.execs.kill(&view.record, &exec).await;
             emit("exec_die", &[], Some(137));
             let said = match String::from_utf8_lossy(&output) {
                 said if said.is_empty() => String::new(),
@@ -255,19 +253,6 @@ async fn sleep_thawed(shim: &Shim, mut left: Duration) {
         tokio::time::sleep(left).await;
         shim.holds_ended().await;
         left = left.min(shim.freeze_state().held_for().saturating_sub(before));
-    }
-}
-
-/// A check that hangs is often a shell that waits for a program: that would go on for ever, and so would the next check's.
-async fn end_children(groups: &ControlGroups, view: &Arc<View>, leader: u32) {
-    let (groups, record) = (groups.clone(), view.record.clone());
-    let ended = blocking(move || {
-        let cgroup = groups.of(&record)?;
-        execs::kill_session(leader, || cgroup.pids().unwrap_or_default());
-        Ok(())
-    });
-    if let Err(error) = ended.await {
-        tracing::debug!(id = %view.record.id, %error, "could not list the child processes of a health check");
     }
 }
 

@@ -61,7 +61,7 @@ impl Actor {
                     pid,
                     sockets,
                 );
-                self.services.execs.table.readopt(&self.record.id, execs);
+                self.services.execs.readopt(&self.record, execs);
                 let at = clock::from_system(running.started_at);
                 let age_ms = u64::try_from(clock::now().ms_since(at)).unwrap_or(0);
                 self.take_process(shim, self.run.state.exits, age_ms);
