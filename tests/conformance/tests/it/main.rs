@@ -43,6 +43,7 @@ mod mounts;
 mod nested_daemon;
 mod network;
 mod networks;
+mod open_files;
 mod operations;
 mod options;
 mod platforms;

@@ -96,7 +96,7 @@ impl Launcher {
         drop((theirs, netns));
         reap_later(pid);
         // It waits for its launch: nothing has been started under the wrong limit. One that is gone says so below.
-        match super::descriptors::as_before(pid) {
+        match super::descriptors::limit_shim(pid) {
             Ok(()) | Err(rustix::io::Errno::SRCH) => {}
             Err(e) => return Err(Error::io("set the open file limit of", &self.path)(e.into())),
         }
