@@ -150,7 +150,10 @@ impl Process {
 
     /// Readable once [`Self::reap`] has an exit code.
     pub fn end_fd(&self) -> BorrowedFd<'_> {
-        self.reaper.as_ref().map_or(&self.pidfd, |reaper| &reaper.exit).as_fd()
+        self.reaper
+            .as_ref()
+            .map_or(&self.pidfd, |reaper| &reaper.exit)
+            .as_fd()
     }
 
     /// SIGKILL for an exec with a reaper also kills everything that it has started.

@@ -23,7 +23,10 @@ pub fn kill_below(reaper: u32) {
 }
 
 fn signal(groups: &BTreeSet<u32>, signal: Signal) {
-    for group in groups.iter().filter_map(|group| Pid::from_raw(group.cast_signed())) {
+    for group in groups
+        .iter()
+        .filter_map(|group| Pid::from_raw(group.cast_signed()))
+    {
         // Fails for a group that has ended.
         let _ = kill_process_group(group, signal);
     }

@@ -1,5 +1,6 @@
 //! Allocates and releases a container's addresses.
 
+use crate::driver::Driver;
 use crate::endpoint::{Attach, Endpoint, EndpointIp};
 use crate::endpoint_settings;
 use crate::ipv6::has_ipv6;
@@ -69,6 +70,35 @@ impl NetworkTable {
         Ok(())
     }
 
+    /// Reserves the endpoint's MAC address, or replaces it if another interface on its network has it.
+    pub(crate) fn take_mac(&self, endpoint: &mut Endpoint) -> Result<()> {
+        // The cluster assigns those of overlay networks, and an ipvlan interface has its parent's.
+        if matches!(endpoint.driver, Driver::Overlay | Driver::Ipvlan) {
+            return Ok(());
+        }
+        let mut state = self.inner.state.lock();
+        let net = state.networks.get(&endpoint.network_id);
+        let bridge = net.and_then(|net| net.bridge.as_ref());
+        let is_used = |mac| {
+            let mut gateways = bridge.iter().flat_map(|bridge| &bridge.addresses);
+            gateways.any(|gateway| netplan::mac_of(gateway.addr()) == mac)
+                || (state.macs.values()).any(|(id, used)| *used == mac && *id == endpoint.network_id)
+        };
+        let (wanted, network) = (netplan::mac_text(endpoint.mac), &endpoint.network);
+        let mac = netplan::choose_mac(endpoint.mac, is_used, rand::random).ok_or_else(|| {
+            Error::conflict(format!(
+                "MAC address {wanted} is in use on network {network}: stop the container that has it, or choose another"
+            ))
+        })?;
+        if mac != endpoint.mac {
+            let mac = netplan::mac_text(mac);
+            tracing::info!(network, wanted, mac, "replaced a MAC address that is in use");
+        }
+        endpoint.mac = mac;
+        state.reserve_mac(endpoint);
+        Ok(())
+    }
+
     /// Frees an endpoint's addresses, and schedules its removal from plugins. Does not block.
     pub(crate) fn release_endpoint(&self, state: &mut State, endpoint: &Endpoint) {
         for ip in endpoint.ips() {
@@ -77,7 +107,15 @@ impl NetworkTable {
                 pool.release(ip.address);
             }
         }
+        state.macs.remove(&endpoint.endpoint_id);
         self.inner.drivers.journal.release(&endpoint.endpoint_id);
+    }
+}
+
+impl State {
+    pub(crate) fn reserve_mac(&mut self, endpoint: &Endpoint) {
+        let entry = (endpoint.network_id.clone(), endpoint.mac);
+        self.macs.insert(endpoint.endpoint_id.clone(), entry);
     }
 }
 

@@ -170,7 +170,7 @@ impl NetworkTable {
             .next()
             .map_or([127, 0, 0, 1].into(), |ip| ip.address);
         endpoint.mac = endpoint.known_mac().unwrap_or_else(|| netplan::mac_of(first));
-        Ok(())
+        self.take_mac(endpoint)
     }
 
     fn attach(&self, record: &Record, container: &str, endpoint: &str, icc: bool) -> Result<Attach> {
@@ -347,6 +347,7 @@ impl NetworkTable {
             ..Allocation::default()
         };
         for endpoint in endpoints {
+            self.inner.state.lock().reserve_mac(endpoint);
             for ip in endpoint.ips() {
                 let mut state = self.inner.state.lock();
                 let net = state.networks.get_mut(&endpoint.network_id);

@@ -70,6 +70,8 @@ pub(crate) struct State {
     pub networks: Nets,
     /// By container.
     pub allocations: HashMap<String, Allocation>,
+    /// Each endpoint's network and MAC address, by the endpoint's id. It has them before it is in `allocations`.
+    pub macs: HashMap<String, (String, [u8; 6])>,
     pub loaded_names: LoadedNames,
 }
 

@@ -145,12 +145,16 @@ async fn a_reaper_leaves_nothing_to_the_first_process() {
     let output = collect(handle.stream.take().unwrap(), false, handle.exited()).await;
     assert_eq!(output.exit.code, 3);
 
-    let script = "setsid sleep 900 & (sleep 901 &); sleep 902 | (echo; while :; do sleep 903 & sleep 0.05; done)";
+    let script =
+        "setsid sleep 900 & (sleep 901 &); sleep 902 | (echo; while :; do sleep 903 & sleep 0.05; done)";
     let mut handle = start("tree", &["sh", "-c", script]).await.unwrap();
     within(handle.stream.as_mut().unwrap().read_u8()).await.unwrap();
     let status = std::fs::read_to_string(format!("/proc/{}/status", handle.pid)).unwrap();
     assert!(status.starts_with("Name:\tsh\n"), "{status}");
-    let reaper = status.lines().find_map(|line| line.strip_prefix("PPid:\t")).unwrap();
+    let reaper = status
+        .lines()
+        .find_map(|line| line.strip_prefix("PPid:\t"))
+        .unwrap();
     let is_confined = || {
         let status = std::fs::read_to_string(format!("/proc/{reaper}/status")).unwrap();
         status.contains("CapEff:\t0000000000000020\n") && status.contains("Seccomp:\t2\n")
@@ -164,7 +168,12 @@ async fn a_reaper_leaves_nothing_to_the_first_process() {
     handle.signal(libc::SIGKILL).await.unwrap();
     assert_eq!(within(handle.exited()).await.code, 137);
     within(async {
-        while world.exec_sh(&shim, "ps", &input, "set /proc/[0-9]*; echo $#").await.stdout != "2\n" {}
+        while world
+            .exec_sh(&shim, "ps", &input, "set /proc/[0-9]*; echo $#")
+            .await
+            .stdout
+            != "2\n"
+        {}
     })
     .await;
 

@@ -31,7 +31,16 @@ fn a_server_holds_20000_connections_by_default() {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
     let soft = hard.min(65_536).to_string();
     let check = ["--health-cmd=ulimit -n", "--health-interval=100ms"];
-    host.docker_ok(&["run", "-d", "--name=idle", check[0], check[1], IMAGE, "sleep", "999"]);
+    host.docker_ok(&[
+        "run",
+        "-d",
+        "--name=idle",
+        check[0],
+        check[1],
+        IMAGE,
+        "sleep",
+        "999",
+    ]);
     assert_eq!(host.docker_ok(&["exec", "idle", "sh", "-c", "ulimit -n"]), soft);
     let format = "{{range .State.Health.Log}}{{.Output}}{{end}}";
     let checked = eventually("a health check has run", Duration::from_secs(30), || {
@@ -44,7 +53,9 @@ fn a_server_holds_20000_connections_by_default() {
     let count = (hard.min(20_008) / 4 * 4 - 8).to_string();
     let folders = ["/usr", "/lib", "/lib64"].into_iter();
     let folders = folders.filter(|folder| std::path::Path::new(folder).exists());
-    let mounts: Vec<_> = folders.map(|folder| format!("--volume={folder}:{folder}:ro")).collect();
+    let mounts: Vec<_> = folders
+        .map(|folder| format!("--volume={folder}:{folder}:ro"))
+        .collect();
     let mut run = vec!["run", "--rm", "--network=none"];
     run.extend(mounts.iter().map(String::as_str));
     run.extend([IMAGE, "/usr/bin/python3", "-I", "-c", SERVER, &count]);

@@ -10,9 +10,11 @@ use sha2::{Digest, Sha256};
 
 pub mod announce;
 mod default_route;
+mod mac;
 pub mod other_engines;
 
 pub use default_route::{Candidate, default_routes};
+pub use mac::choose_mac;
 
 /// Longest interface name that Linux takes.
 pub const LINK_NAME_BYTES_MAX: usize = 15;
@@ -289,8 +291,8 @@ pub fn host_link(sid: &str, container: &str, endpoint: &str) -> String {
     name
 }
 
-/// Docker's way from an address to a MAC address: the same address always comes with the same one, so that no
-/// neighbour remembers a wrong one.
+/// Docker's way from an address to a MAC address: an address that is reused keeps its MAC address, so that
+/// neighbours' caches stay right. [`choose_mac`] makes it unique.
 pub fn mac_of(address: IpAddr) -> [u8; 6] {
     match address {
         IpAddr::V4(v4) => {

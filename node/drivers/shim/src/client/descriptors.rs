@@ -47,7 +47,11 @@ mod tests {
 
     #[test]
     fn containers_get_a_servers_limit_within_the_hard_one() {
-        for (soft, hard, expected) in [(1024, 524_288, 65_536), (1024, 4096, 4096), (100_000, 524_288, 100_000)] {
+        for (soft, hard, expected) in [
+            (1024, 524_288, 65_536),
+            (1024, 4096, 4096),
+            (100_000, 524_288, 100_000),
+        ] {
             let limit = for_containers(Rlimit {
                 current: Some(soft),
                 maximum: Some(hard),

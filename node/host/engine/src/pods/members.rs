@@ -101,7 +101,12 @@ impl Pods {
     }
 
     /// Starts a process in a container. It gets no events and no entry among Docker's execs, which probes would flood.
-    pub async fn exec(&self, container: &Handle, request: ExecCreateRequest, kind: execs::ExecKind) -> Result<ExecHandle> {
+    pub async fn exec(
+        &self,
+        container: &Handle,
+        request: ExecCreateRequest,
+        kind: execs::ExecKind,
+    ) -> Result<ExecHandle> {
         let (view, id, start) = (container.view(), ids::new(), ExecStartRequest::default());
         execs::running(&view, container.id())?;
         let execs = &self.containers.actors.execs;

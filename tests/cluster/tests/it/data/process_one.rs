@@ -18,7 +18,12 @@ fn start_postgres(host: &mut Host, options: &[&str]) {
     let run = "run -d --name db --network none --pids-limit 1000 -e POSTGRES_HOST_AUTH_METHOD=trust";
     let run: Vec<_> = run.split(' ').collect();
     host.docker_ok(&[&run, options, &["shoal-test/postgres"]].concat());
-    await_exec(host, "db", "psql -h 127.0.0.1 -U postgres -qAt -c 'SELECT 1'", "1");
+    await_exec(
+        host,
+        "db",
+        "psql -h 127.0.0.1 -U postgres -qAt -c 'SELECT 1'",
+        "1",
+    );
 }
 
 #[track_caller]
@@ -26,7 +31,11 @@ fn assert_unharmed(host: &Host) {
     let logs = host.docker(&["logs", "db"]);
     let logs = String::from_utf8_lossy(&logs.stderr);
     assert!(logs.contains("ready to accept connections"), "{logs}");
-    for phrase in ["terminated by signal", "exited with exit code 2", "reinitializing"] {
+    for phrase in [
+        "terminated by signal",
+        "exited with exit code 2",
+        "reinitializing",
+    ] {
         assert!(!logs.contains(phrase), "{logs}");
     }
 }
@@ -64,7 +73,10 @@ fn postgres_survives_execs_and_a_check_that_a_restart_cuts() {
     let mut world = World::new();
     let mut host = world.host();
     let check = "--health-cmd=if rm /tmp/hang; then sleep 775 | cat; fi";
-    start_postgres(&mut host, &[check, "--health-timeout=1h", "--health-interval=200ms"]);
+    start_postgres(
+        &mut host,
+        &[check, "--health-timeout=1h", "--health-interval=200ms"],
+    );
     // A reader in another session, as below `su`, must not see an end of file either.
     let script = "(sleep 776 &); cat | setsid sh -c 'cat && touch /tmp/committed'; :";
     for _ in 0..5 {

@@ -8,6 +8,7 @@ mod interrupted;
 mod joins;
 mod kept;
 mod limits;
+mod mac_addresses;
 mod made;
 mod moved;
 mod names;

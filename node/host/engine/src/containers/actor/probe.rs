@@ -178,7 +178,13 @@ async fn probe(
     emit("exec_start", &request.cmd, None);
     let made = services
         .execs
-        .make(view, &id, request, &ExecStartRequest::default(), execs::ExecKind::Check)
+        .make(
+            view,
+            &id,
+            request,
+            &ExecStartRequest::default(),
+            execs::ExecKind::Check,
+        )
         .await;
     let mut exec = match made {
         Ok(exec) => exec,
