@@ -5,6 +5,7 @@ use crate::status::status_of;
 use crate::{health, lingering, network_owner, networks, node_fault, plugin_tasks};
 use futures_util::StreamExt;
 use shoal_api_backend::{Class, RemoveContainer, StopContainer, WaitCondition};
+use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::mount::MountType;
 use shoal_node_agent::{Exit, TaskError};
 use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, start};
@@ -29,7 +30,7 @@ pub(crate) async fn wait(runner: &TaskRunner, task: &Task) -> Result<Exit, TaskE
     let checked = health::is_checked(&container);
     let unhealthy = async {
         if checked {
-            health::await_unhealthy(runner.system.as_ref(), runner.containers.as_ref(), &name).await;
+            health::await_unhealthy(runner.system.as_ref(), runner.containers.as_ref(), task).await;
         } else {
             std::future::pending::<()>().await;
         }
@@ -43,7 +44,7 @@ pub(crate) async fn wait(runner: &TaskRunner, task: &Task) -> Result<Exit, TaskE
         }
     };
     if sick {
-        shutdown(runner, task).await?;
+        stop_unhealthy(runner, task, &container).await?;
     }
     let container = runner.inspect(task).await?;
     let status = status_of(task, &container);
@@ -64,10 +65,27 @@ pub(crate) async fn wait(runner: &TaskRunner, task: &Task) -> Result<Exit, TaskE
 }
 
 pub(crate) async fn shutdown(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
+    stop(runner, task, stop_options(task)).await
+}
+
+async fn stop_unhealthy(
+    runner: &TaskRunner,
+    task: &Task,
+    container: &ContainerInspect,
+) -> Result<(), TaskError> {
+    let seconds = task::unhealthy::stop_timeout(task, health::writes_data(task, container));
+    let options = StopContainer {
+        signal: None,
+        timeout: Some(seconds),
+    };
+    stop(runner, task, options).await
+}
+
+async fn stop(runner: &TaskRunner, task: &Task, options: StopContainer) -> Result<(), TaskError> {
     networks::finish_exchanges(runner.containers.as_ref(), task).await;
     let name = task.name();
     let stopped = tokio::select! {
-        stopped = runner.containers.stop(&name, stop_options(task)) => stopped,
+        stopped = runner.containers.stop(&name, options) => stopped,
         never = lingering::reset(runner, task) => never,
         () = await_unrecorded_end(runner, task) => Ok(()),
     };

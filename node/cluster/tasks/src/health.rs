@@ -1,15 +1,17 @@
 //! Health of a task's container: learned from the engine's events, looked at once more when they are silent.
 
 use crate::runner::fatal;
+use crate::status::status_of;
 use futures_util::StreamExt;
 use shoal_api_backend::{BoxStream, Containers, Events, Result, System};
 use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::event::EventMessage;
 use shoal_node_agent::TaskError;
-use shoal_node_core_host::task::start;
+use shoal_node_core_host::task::{start, unhealthy, volumes};
 use shoal_raft_objects::Task;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long a stream of events may be silent before the state is looked at again.
 const SECOND_LOOK: Duration = Duration::from_secs(5);
@@ -20,6 +22,10 @@ type Stream = BoxStream<Result<EventMessage>>;
 pub fn is_checked(container: &ContainerInspect) -> bool {
     let health = container.state.health.as_ref();
     health.is_some_and(|health| !matches!(health.status.as_str(), "" | "none"))
+}
+
+pub fn writes_data(task: &Task, container: &ContainerInspect) -> bool {
+    volumes::writes_data(task, &status_of(task, container))
 }
 
 /// Subscribes; must come before the first look, so that nothing is missed.
@@ -46,9 +52,10 @@ pub async fn await_healthy(
     let mut events = watch(system, &name).await?;
     let mut is_reported = false;
     loop {
-        let state = containers.inspect(&name, false).await.map_err(fatal)?.state;
+        let container = containers.inspect(&name, false).await.map_err(fatal)?;
+        let (writes_data, state) = (writes_data(task, &container), container.state);
         let age = state.started_at.system_time().and_then(|at| at.elapsed().ok());
-        if let Some(verdict) = start::judge(task, &state, age.unwrap_or_default()) {
+        if let Some(verdict) = start::judge(task, writes_data, &state, age.unwrap_or_default()) {
             return verdict.map_err(TaskError::Fatal);
         }
         // Once, because each check's output may differ, and each report is a write of the managers.
@@ -61,19 +68,28 @@ pub async fn await_healthy(
     }
 }
 
-/// Returns when the container has become unhealthy; never if it does not.
-pub async fn await_unhealthy(system: &dyn System, containers: &dyn Containers, name: &str) {
-    let Ok(mut events) = watch(system, name).await else {
+/// Returns when the container has been unhealthy for its whole recovery time; never if it has not.
+pub async fn await_unhealthy(system: &dyn System, containers: &dyn Containers, task: &Task) {
+    let name = task.name();
+    let Ok(mut events) = watch(system, &name).await else {
         return std::future::pending().await;
     };
+    let mut since = None;
     loop {
-        match containers.inspect(name, false).await {
-            Ok(c) if c.state.running && c.state.health.as_ref().is_some_and(|h| h.status == "unhealthy") => {
-                return;
-            }
-            Ok(_) => {}
-            Err(_) => return std::future::pending().await,
+        let Ok(container) = containers.inspect(&name, false).await else {
+            return std::future::pending().await;
+        };
+        let health = container.state.health.as_ref();
+        let is_unhealthy = container.state.running && health.is_some_and(|h| h.status == "unhealthy");
+        since = is_unhealthy.then(|| since.unwrap_or_else(Instant::now));
+        let allowed = since.and_then(|_| unhealthy::recovery_time(task, writes_data(task, &container)));
+        let left = allowed
+            .zip(since)
+            .map(|(time, since)| time.saturating_sub(since.elapsed()));
+        if left == Some(Duration::ZERO) {
+            return;
         }
-        let _ = tokio::time::timeout(SECOND_LOOK * 12, events.next()).await;
+        let pause = left.unwrap_or(Duration::MAX).min(SECOND_LOOK * 12);
+        let _ = tokio::time::timeout(pause, events.next()).await;
     }
 }

@@ -118,7 +118,7 @@ pub(crate) async fn await_ready(
         tokio::select! {
             biased;
             _ = reachable => Ok(()),
-            () = health::await_unhealthy(system, containers, &container.id) => Err(fatal(start::UNHEALTHY)),
+            () = health::await_unhealthy(system, containers, task) => Err(fatal(start::UNHEALTHY)),
         }
     };
     tokio::select! {

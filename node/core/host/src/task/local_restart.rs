@@ -5,8 +5,7 @@
 
 use super::addresses::has_fixed;
 use super::restart_rules::RestartRules;
-use super::volumes::keeps_data;
-use crate::data::{host_path, is_system_path};
+use super::volumes::writes_data;
 use crate::taskstep::STARTED;
 use shoal_api_types::labels::NODE_LOSS;
 use shoal_raft_objects::{Config, Secret, Task, TaskState, TaskStatus};
@@ -124,16 +123,10 @@ impl Obstacle {
 
 /// Shared storage counts too: a replacement may be writing to it.
 fn has_state(task: &Task, status: &TaskStatus) -> bool {
-    let mut folders = task
-        .spec
-        .mounts()
-        .filter(|mount| !mount.read_only)
-        .filter_map(host_path);
     status
         .container
         .as_ref()
-        .is_none_or(|container| keeps_data(task, container))
-        || folders.any(|path| !is_system_path(path))
+        .is_none_or(|container| writes_data(task, container))
         || task
             .service
             .labels

@@ -17,6 +17,7 @@ pub mod start;
 pub mod storage_error;
 mod template;
 pub mod traefik;
+pub mod unhealthy;
 pub mod unpublished_ports;
 pub mod volumes;
 

@@ -46,7 +46,7 @@ pub fn exit_error(code: impl Into<i64>, error: Option<String>) -> String {
 }
 
 /// Judges a started container that has run for `age` and was not healthy so far. `None` means to keep waiting.
-pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), String>> {
+pub fn judge(task: &Task, writes_data: bool, state: &State, age: Duration) -> Option<Result<(), String>> {
     let Some(health) = state.health.as_ref() else {
         return Some(Ok(()));
     };
@@ -62,7 +62,8 @@ pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), Str
         // The engine shows every container that has exited as unhealthy.
         ("unhealthy", false, 0) => Some(Err(UNHEALTHY.into())),
         (_, false, code) => Some(Err(exit_error(code, None))),
-        ("unhealthy", ..) if !is_compose => Some(Err(UNHEALTHY.into())),
+        // A database may be in its crash recovery.
+        ("unhealthy", ..) if !is_compose && (is_job || !writes_data) => Some(Err(UNHEALTHY.into())),
         ("unhealthy", ..) if !is_job => {
             let limit = health_deadline(task, health);
             (!limit.is_zero() && age >= limit).then(|| {
@@ -137,11 +138,16 @@ mod tests {
             "Running": exit.is_none(), "ExitCode": exit.unwrap_or(0),
             "Health": {"Status": "unhealthy", "Log": [{"ExitCode": 1, "Output": "no\nresponse\n"}]},
         });
-        judge(task, &from_value(state).unwrap(), Duration::from_secs(seconds))
+        judge(
+            task,
+            false,
+            &from_value(state).unwrap(),
+            Duration::from_secs(seconds),
+        )
     }
 
     #[test]
-    fn only_a_compose_task_has_until_its_deadline() {
+    fn a_compose_task_has_until_its_deadline() {
         assert_eq!(unhealthy(&task(&[]), None, 1), Some(Err(UNHEALTHY.into())));
         let compose = task(&[(COMPOSE, "true")]);
         assert_eq!(unhealthy(&compose, None, 599), None);
@@ -157,11 +163,22 @@ mod tests {
     }
 
     #[test]
+    fn a_task_with_data_has_until_its_deadline() {
+        let state = from_value(json!({"Running": true, "Health": {"Status": "unhealthy"}})).unwrap();
+        assert_eq!(judge(&task(&[]), true, &state, Duration::from_secs(599)), None);
+        assert!(
+            judge(&task(&[]), true, &state, DEADLINE_DEFAULT)
+                .unwrap()
+                .is_err()
+        );
+    }
+
+    #[test]
     fn a_check_without_its_program_fails_early() {
         let log = json!([{"ExitCode": 1, "Output": "/bin/sh: curl: not found\n"}]);
         let state = json!({"Running": true, "Health": {"Status": "unhealthy", "Log": log}});
         let (state, age) = (from_value(state).unwrap(), DEADLINE_WITHOUT_PROGRAM);
-        let verdict = judge(&task(&[(COMPOSE, "true")]), &state, age);
+        let verdict = judge(&task(&[(COMPOSE, "true")]), false, &state, age);
         assert!(verdict.unwrap().unwrap_err().contains("curl: not found"));
         assert_eq!(
             delay(&task(&[(COMPOSE, "true")]), &state).unwrap(),
@@ -171,7 +188,7 @@ mod tests {
             )
         );
         let patient = task(&[(COMPOSE, "true"), (PROGRESS_DEADLINE, "1h")]);
-        assert_eq!(judge(&patient, &state, age), None);
+        assert_eq!(judge(&patient, false, &state, age), None);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::template::volume_name;
 use crate::binds;
-use crate::data::absolute;
+use crate::data::{absolute, host_path, is_system_path};
 use sha2::{Digest, Sha256};
 use shoal_api_types::container::HostConfig;
 use shoal_api_types::event::STACK;
@@ -35,6 +35,12 @@ pub fn keeps_data(task: &Task, container: &ContainerStatus) -> bool {
         && (ServiceOptions::of(&task.service.labels).affinity != Affinity::None
             || !container.generated_volumes.is_empty()
             || writable.any(|mount| !matches!(mount.kind, MountType::Bind | MountType::Tmpfs)))
+}
+
+/// Whether the task's container may have data in a volume or a host folder.
+pub fn writes_data(task: &Task, container: &ContainerStatus) -> bool {
+    let writable = task.spec.mounts().filter(|mount| !mount.read_only);
+    keeps_data(task, container) || writable.filter_map(host_path).any(|path| !is_system_path(path))
 }
 
 /// The name of a replica's volume at `path`. Data is found by it, so it must never change.

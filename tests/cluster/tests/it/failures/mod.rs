@@ -13,5 +13,6 @@ mod processes;
 mod returning;
 mod stranded;
 mod undisturbed;
+mod unhealthy;
 mod unresponsive;
 mod without_managers;

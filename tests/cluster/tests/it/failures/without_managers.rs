@@ -278,20 +278,21 @@ fn an_unhealthy_replica_restarts_and_resolves_again() {
     let mut c = Cluster::form(1, 1);
     ok(&c.hosts[0], "network create -d overlay back");
     let options = format!(
-        "{ON_SECOND} --network back --mount src=data,dst=/data --health-interval 500ms --health-retries 1"
+        "{ON_SECOND} --network back --mount src=data,dst=/data --health-interval 500ms --health-retries 1 \
+         --label shoal.update.progress-deadline=2s"
     );
     c.sleepers(
         0,
         "db",
         1,
-        &[words(&options), vec!["--health-cmd", "! rm /sick"]].concat(),
+        &[words(&options), vec!["--health-cmd", "test ! -e /dev/sick"]].concat(),
     );
     sleeper(&c, "client", "--network back");
     c.hosts[0].crash();
     let host = &c.hosts[1];
     let id = running(host, "db").remove(0);
     let sick = (id.clone(), pid(host, &id));
-    exec(host, "db", "touch /sick");
+    exec(host, "db", "touch /dev/sick");
     for count in [0, 1] {
         eventually("the name follows the replica's health", LIMIT, || {
             (resolve(host, "client", "tasks.db").len() == count).then_some(())
