@@ -35,6 +35,7 @@ pub const SUBNET_CHANGING: Code = Code("subnet-changing", "Subnet changing", War
 
 pub const CRASH_LOOP: Code = Code("crash-loop", "Crash loop", Error);
 pub const OUT_OF_MEMORY: Code = Code("out-of-memory", "Out of memory", Error);
+pub const PROCESS_LIMIT: Code = Code("process-limit", "Process limit", Error);
 pub const UNHEALTHY: Code = Code("unhealthy", "Unhealthy", Error);
 pub const FAILED: Code = Code("failed", "Failed", Error);
 pub const START_FAILED: Code = Code("start-failed", "Cannot start", Error);

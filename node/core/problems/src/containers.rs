@@ -85,6 +85,17 @@ impl Container<'_> {
         })
     }
 
+    /// For any container, also a task's.
+    pub fn at_process_limit(&self, limit: u64) -> Problem {
+        let found = Problem {
+            hint: format!("shoal top {:.12}", self.id),
+            ..PROCESS_LIMIT.because(format!(
+                "it has reached its limit of {limit} processes and threads, so new ones fail"
+            ))
+        };
+        of_object(&self.object(), PROCESS_LIMIT.0, found)
+    }
+
     /// For Compose's copy of a service, which runs on the data of that service's task.
     pub fn second_server(&self, reason: String) -> Problem {
         let found = Problem {

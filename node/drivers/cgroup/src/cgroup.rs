@@ -214,6 +214,11 @@ impl Cgroup {
         kill::processes(self.tree_dir())
     }
 
+    /// The group's limit on processes, while new ones fail because of it.
+    pub fn reached_pids_limit(&self) -> Result<Option<u64>> {
+        pids::reached_limit(self.dir(Controller::Pids)?)
+    }
+
     /// Sets the limits that are present in `resources`, keeps the others. Device rules replace the old ones.
     pub fn update(&mut self, hierarchy: &Hierarchy, resources: &LinuxResources) -> Result<()> {
         if let (Groups::V1(groups), Layout::V1(mounts)) = (&mut self.groups, &hierarchy.layout) {

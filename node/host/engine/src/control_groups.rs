@@ -17,6 +17,9 @@ use std::sync::Arc;
 
 /// Scopes that are kept active without a container. The least recently used one ends with its last container.
 const SCOPES_MAX: usize = 64;
+/// A container without a limit of its own gets one of this many parts of the host's processes. That is also less than the
+/// third which systemd allows the user of a rootless daemon.
+const PROCESS_SHARES: u64 = 4;
 
 #[derive(Clone)]
 pub struct ControlGroups {
@@ -174,11 +177,25 @@ impl ControlGroups {
         for warning in self.support.discard(&mut limits) {
             tracing::warn!(id = record.id, warning, "could not apply a resource limit");
         }
+        // kubelet limits its pods.
+        if record.pod.is_none() {
+            limits.pids_limit = self.pids_limit(limits.pids_limit);
+        }
         let mut resources = resources::resources(&with_devices(&limits)?);
         if let Some(pod) = &record.pod {
             crate::limits::add_extra(&mut resources, &pod.limits);
         }
         Ok(resources)
+    }
+
+    /// The requested limit on processes, or the default that keeps a reserve for the host and the other containers.
+    pub fn pids_limit(&self, requested: Option<i64>) -> Option<i64> {
+        if !self.support.pids || requested.is_some() {
+            return requested;
+        }
+        let capacity = |parent: String| self.hierarchy.process_capacity(&parent);
+        let capacity = self.possible_parents("").filter_map(capacity).min()?;
+        i64::try_from(capacity.div_ceil(PROCESS_SHARES)).ok()
     }
 
     /// Applies a record's limits to its running container.

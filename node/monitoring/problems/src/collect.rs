@@ -75,6 +75,10 @@ impl ProblemService {
                     .get(COMPOSE_ONE_OFF)
                     .is_some_and(|value| value == "False"),
             };
+            let limit = self.containers.reached_pids_limit(&view);
+            report
+                .problems
+                .extend(limit.map(|limit| container.at_process_limit(limit)));
             if let Some(task) = record.task_id() {
                 report
                     .out_of_memory

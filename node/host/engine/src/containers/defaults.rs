@@ -58,7 +58,8 @@ impl Checks {
         if resources.memory > 0 && resources.memory_swap == 0 {
             resources.memory_swap = resources.memory.saturating_mul(2);
         }
-        resources.pids_limit = resources.pids_limit.filter(|n| *n > 0);
+        // Docker's CLI sends 0 without the flag. A negative limit lifts the default.
+        resources.pids_limit = resources.pids_limit.filter(|n| *n != 0);
         resources.memory_swappiness = resources.memory_swappiness.filter(|n| *n >= 0);
         if self.groups.support.oom_kill_disable && resources.oom_kill_disable.is_none() {
             resources.oom_kill_disable = Some(false);

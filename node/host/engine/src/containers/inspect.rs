@@ -54,6 +54,8 @@ impl Describer {
             _ => String::new(),
         };
         let mut host = record.host.clone();
+        // Docker shows a container that was created as unlimited like one without the option.
+        host.resources.pids_limit.take_if(|limit| *limit < 0);
         record.inherited.remove_dns(&mut host);
         if !host.privileged {
             let thermal_cpus = &self.confinement.host.thermal_cpus;

@@ -1,8 +1,9 @@
-//! Checks the limits of a create or update request.
+//! Checks the limits of a create or update request, and finds those that a container has reached.
 
 use super::validate::Checks;
 use crate::error::{Result, invalid};
 use crate::limits::limits;
+use crate::state::View;
 use shoal_api_types::container::Resources;
 use shoal_node_core_host::cpuset;
 use shoal_node_core_host::ocispec::resources::{self, Limits};
@@ -48,5 +49,19 @@ impl Checks {
             ));
         }
         Ok(())
+    }
+}
+
+impl super::Containers {
+    /// A running container's limit on processes, while new ones fail because of it. Reads only the kernel's memory, and in
+    /// place, since no thread may be available either.
+    pub fn reached_pids_limit(&self, view: &View) -> Option<u64> {
+        let view = Some(view).filter(|view| view.phase().is_live())?;
+        self.actors
+            .groups
+            .of(&view.record)
+            .ok()?
+            .reached_pids_limit()
+            .ok()?
     }
 }

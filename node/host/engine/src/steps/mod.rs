@@ -101,6 +101,7 @@ impl Runner {
         let parent = step.sandbox.cgroup_parent.clone();
         let host = &self.preparer.confinement.host;
         let warnings = crate::limits::discard_unsupported(host, &self.groups.support, &mut step.limits)?;
+        step.limits.pids = self.groups.pids_limit(step.limits.pids);
         if !warnings.is_empty() {
             let text: String = warnings
                 .iter()

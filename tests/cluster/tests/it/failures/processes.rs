@@ -1,9 +1,9 @@
 //! A host that has no process left.
 
-use crate::across_nodes::ok;
+use crate::across_nodes::{ok, sh};
 use crate::mesh::LIMIT;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::eventually;
+use shoal_tests_harness::{eventually, run};
 use std::fs::{read_to_string, write};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -49,4 +49,49 @@ fn a_health_check_that_gets_no_process_does_not_count() {
     ok(host, "rm -f app");
     assert_eq!(meanwhile, "healthy");
     assert!(host.log().contains("could not start a health check"));
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn one_container_leaves_processes_for_the_others_and_is_reported() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    ok(host, &format!("run -d --name app {IMAGE} sleep 1000"));
+    let own = cgroup(&ok(host, "inspect -f {{.State.Pid}} app"));
+    let all = own.parent().expect("the daemon's cgroup");
+    assert!(
+        all.ends_with(format!("shoal-{}", host.short_id().expect("an id"))),
+        "{all:?}"
+    );
+    // This stands for the host's limit, and bounds the test.
+    write(all.join("pids.max"), "200").expect("a limit");
+    // The inner shell exits when a fork fails, and the last `sleep` takes its place.
+    let leak = "sh -c 'for i in $(seq 300); do sleep 1000 & done'; sleep 1000 & echo full; exec sleep 1000";
+    sh(host, &format!("run -d --name leak {IMAGE}"), leak);
+    eventually("it has all that it can get", LIMIT, || {
+        ok(host, "logs leak").contains("full").then_some(())
+    });
+    sh(
+        host,
+        &format!("run --rm {IMAGE}"),
+        "for i in $(seq 40); do sleep 1 & done; wait",
+    );
+
+    let status = || run(&mut host.shoal_command(&["status"]));
+    eventually("the status names it", LIMIT, || {
+        let text = String::from_utf8_lossy(&status().stdout).into_owned();
+        (text.contains("leak") && text.contains("limit of 50 processes")).then_some(())
+    });
+    ok(host, "update --pids-limit 100 leak");
+    eventually("the problem has ended", LIMIT, || {
+        let text = String::from_utf8_lossy(&status().stdout).into_owned();
+        (!text.contains("processes")).then_some(())
+    });
+    ok(
+        host,
+        &format!("run -d --name free --pids-limit -1 {IMAGE} sleep 1000"),
+    );
+    let free = cgroup(&ok(host, "inspect -f {{.State.Pid}} free"));
+    assert_eq!(read_to_string(free.join("pids.max")).expect("its limit"), "max\n");
+    ok(host, "rm -f app leak free");
 }
