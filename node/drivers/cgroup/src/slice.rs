@@ -1,5 +1,7 @@
 //! Names of systemd slices, and where their cgroups are (systemd.slice(5)).
 
+use std::sync::LazyLock;
+
 use crate::error::{Error, Result};
 
 const SUFFIX: &str = ".slice";
@@ -46,7 +48,7 @@ impl Slice {
         format!("{}{SUFFIX}", self.stem)
     }
 
-    /// The cgroup from the root of the tree: each dash begins a level. Empty for the root slice.
+    /// The cgroup from systemd's root slice: each dash begins a level. Empty for the root slice.
     pub fn path(&self) -> String {
         if self.stem == "-" {
             return String::new();
@@ -69,9 +71,24 @@ impl Slice {
         }
     }
 
+    /// The scope's cgroup from the root of the tree.
     pub fn scope_path(&self, owner: &str) -> String {
-        format!("{}/{}", self.path(), self.scope_name(owner))
+        static INIT_CGROUPS: LazyLock<String> =
+            LazyLock::new(|| std::fs::read_to_string("/proc/1/cgroup").unwrap_or_default());
+        self.scope_path_below(systemd_root(&INIT_CGROUPS), owner)
     }
+
+    fn scope_path_below(&self, root: &str, owner: &str) -> String {
+        format!("{root}{}/{}", self.path(), self.scope_name(owner))
+    }
+}
+
+/// The cgroup of systemd's root slice, which is the parent of process 1's `init.scope`. It is not the tree's root in WSL.
+fn systemd_root(init_cgroups: &str) -> &str {
+    let paths = init_cgroups.lines().filter_map(|line| line.splitn(3, ':').nth(2));
+    let mut roots = paths.filter_map(|path| path.strip_suffix("/init.scope"));
+    // A path with `..` is outside this process's cgroup namespace.
+    roots.find(|root| !root.starts_with("/..")).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -81,7 +98,7 @@ mod tests {
     fn scope(parent: &str) -> Option<String> {
         Slice::of_parent(parent)
             .unwrap()
-            .map(|slice| slice.scope_path("s"))
+            .map(|slice| slice.scope_path_below("", "s"))
     }
 
     #[test]
@@ -92,6 +109,23 @@ mod tests {
         assert_eq!(scope("system.slice").unwrap(), "/system.slice/s.scope");
         assert_eq!(scope("-.slice").unwrap(), "/s--.scope");
         assert_eq!(scope("io-a.slice").unwrap(), "/_io.slice/io-a.slice/s-io-a.scope");
+    }
+
+    #[test]
+    fn scopes_are_below_the_cgroup_in_which_systemd_runs() {
+        for (init, root) in [
+            ("0::/init.scope\n", ""),
+            (
+                "0::/wsl-user/distro-12/systemd/init.scope\n",
+                "/wsl-user/distro-12/systemd",
+            ),
+            ("2:cpuset:/\n1:name=systemd:/lxc/a/init.scope\n0::/\n", "/lxc/a"),
+            ("0::/../../init.scope\n", ""),
+            ("0::/other\n", ""),
+        ] {
+            let path = Slice::system().scope_path_below(systemd_root(init), "s");
+            assert_eq!(path, format!("{root}/system.slice/s.scope"));
+        }
     }
 
     #[test]
