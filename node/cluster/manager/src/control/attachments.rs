@@ -100,14 +100,21 @@ impl Control {
     }
 }
 
-/// Docker's words.
+const ATTACH_ADVICE: &str = ": only services may use it. Run a command on a stack's networks with `shoal stack run`, \
+    or use a network that was created with `attachable: true` or --attachable";
+
+/// Begins with Docker's words.
 fn may_attach(network: &Network) -> Result<()> {
     let name = &network.spec.annotations.name;
     if !network.spec.is_overlay() || !network.spec.attachable {
+        let advice = match network.spec.is_overlay() && !network.spec.ingress {
+            true => ATTACH_ADVICE,
+            false => "",
+        };
         return Err(error::rpc(
             Class::Forbidden,
             "PermissionDenied",
-            format!("network {name} not manually attachable"),
+            format!("network {name} not manually attachable{advice}"),
         ));
     }
     Ok(())
@@ -176,7 +183,9 @@ mod tests {
         let refused = may_attach(&network).expect_err("not attachable").message;
         assert_eq!(
             refused,
-            "rpc error: code = PermissionDenied desc = network mesh not manually attachable"
+            format!(
+                "rpc error: code = PermissionDenied desc = network mesh not manually attachable{ATTACH_ADVICE}"
+            )
         );
         network.spec.attachable = true;
         assert!(may_attach(&network).is_ok());
