@@ -1,6 +1,6 @@
 //! `/containers`: everything that is asked and answered at once. Streams are in `streams`.
 
-use super::handler::{Api, Routes};
+use super::handler::{Api, Routes, on_behalf_of_client};
 use crate::body;
 use crate::bounds;
 use crate::filters;
@@ -11,6 +11,7 @@ use crate::remote::OtherNodes;
 use crate::reply::{self, Answer, Failure};
 use axum::body::Body;
 use axum::extract::{Path, State};
+use axum::middleware::from_fn;
 use axum::routing::{delete, get, post};
 use http::{HeaderMap, StatusCode};
 use shoal_api_backend::{
@@ -23,7 +24,7 @@ use std::sync::Arc;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .route("/containers/json", get(list))
+        .route("/containers/json", get(list).layer(from_fn(on_behalf_of_client)))
         .route("/containers/create", post(create))
         .route("/containers/prune", post(prune))
         .route("/containers/{id}", delete(remove))

@@ -13,7 +13,7 @@ const USER_AGENT_BYTES_MAX: usize = 1024;
 /// The state that handlers receive.
 pub(crate) type Api = State<Arc<Backends>>;
 
-/// Middleware for routes that call a registry.
+/// Middleware for routes that call a registry, or whose response depends on the client.
 pub(super) async fn on_behalf_of_client(request: Request, next: Next) -> Response {
     let user_agent = request.headers().get(http::header::USER_AGENT);
     let user_agent = user_agent.and_then(|value| value.to_str().ok());

@@ -16,7 +16,13 @@ use std::sync::Arc;
 /// Nodes that are asked at a time.
 pub(crate) const ASKED_MAX: usize = 32;
 
-/// Newest first, each named `/NODE/NAME`.
+/// Docker's CLI since 29 takes a name with a second slash for a link's, and prints none.
+fn hides_slashes(user_agent: &str) -> bool {
+    let version = user_agent.strip_prefix("Docker-Client/");
+    version.and_then(|version| version.split('.').next()?.parse::<u32>().ok()) >= Some(29)
+}
+
+/// Newest first, each named `/NODE/NAME`, or `/NAME@NODE` for a client that would hide that.
 pub(crate) async fn containers(
     engines: &Arc<dyn Engines>,
     locator: &Locator,
@@ -29,13 +35,17 @@ pub(crate) async fn containers(
         filters,
     } = options;
     let path = format!("/containers/json?all={all}&limit={limit}&size={size}&");
+    let uses_at = shoal_api_backend::user_agent().is_some_and(|agent| hides_slashes(&agent));
     let qualify = |node: &ClusterNode, mut containers: Vec<ContainerSummary>| {
         for container in &mut containers {
             locator.remember(&container.id, node);
             // Names of legacy links would look like those of other nodes.
             container.names.retain(|name| name.rfind('/') == Some(0));
             for name in &mut container.names {
-                *name = format!("/{}{name}", node.name);
+                *name = match uses_at {
+                    true => format!("{name}@{}", node.name),
+                    false => format!("/{}{name}", node.name),
+                };
             }
         }
         containers

@@ -38,7 +38,7 @@ impl Locator {
 
     pub async fn container(&self, reference: &str) -> Option<Location> {
         let reference = reference.trim_start_matches('/');
-        if let Some((node, name)) = reference.split_once('/') {
+        if let Some((node, name)) = crate::qualified::split(reference) {
             return Some(at(self.engines.nodes(&[node]).await.ok()?.pop()?, name));
         }
         // The names of tasks have dots, and ids are long.

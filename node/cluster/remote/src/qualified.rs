@@ -9,8 +9,11 @@ use std::time::Duration;
 /// A manager answers from memory. A hint is not worth waiting for one that has died.
 const HINT_TIMEOUT: Duration = Duration::from_millis(500);
 
-fn split(reference: &str) -> Option<(&str, &str)> {
-    reference.trim_start_matches('/').split_once('/')
+/// The node and the name of `NODE/NAME` or `NAME@NODE`.
+pub(crate) fn split(reference: &str) -> Option<(&str, &str)> {
+    let reference = reference.trim_start_matches('/');
+    let by_at = || reference.split_once('@').map(|(name, node)| (node, name));
+    reference.split_once('/').or_else(by_at)
 }
 
 /// None for a word that is no node: the engine then answers as Docker does.

@@ -237,3 +237,24 @@ fn closed_nodes_give_service_logs_and_nothing_else() {
     );
     has(&String::from_utf8_lossy(&partial.stderr), &missing);
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn every_docker_cli_lists_names_that_it_can_use() {
+    let c = Cluster::form(1, 1);
+    let (near, far) = (&c.hosts[0], &c.hosts[1]);
+    ok(far, &format!("run -d --name box -h inside {IMAGE} sleep 1000"));
+    let listed = ok(near, "ps --filter node=all --format {{.Names}}");
+    assert_eq!(ok(near, &format!("exec {listed} hostname")), "inside");
+
+    let path = "/containers/json?filters=%7B%22node%22%3A%5B%22all%22%5D%7D";
+    for (version, expected) in [
+        ("28.5.2", format!("{}/box", name(far))),
+        ("29.5.2", format!("box@{}", name(far))),
+    ] {
+        let agent = format!("User-Agent: Docker-Client/{version} (linux)\r\n");
+        let list = shoal_tests_harness::request_raw(&near.socket(), "GET", path, &agent, &[]).unwrap();
+        assert_eq!(list.json()[0]["Names"][0], format!("/{expected}"));
+        assert_eq!(ok(near, &format!("exec {expected} hostname")), "inside");
+    }
+}
