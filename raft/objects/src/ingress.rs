@@ -7,7 +7,7 @@ use crate::meta::Meta;
 use serde::{Deserialize, Serialize};
 use shoal_api_types::backup::Secret;
 use shoal_api_types::ingress::{IngressSettings, ProxyState};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 /// There is one, from the first `enable` on. It is not part of the cluster object, which a restore replaces.
@@ -180,4 +180,7 @@ pub struct ProxyReport {
     pub drained: BTreeSet<TaskId>,
     /// The tokens of the challenges that the proxy serves.
     pub challenges: BTreeSet<String>,
+    /// The tasks that fail most of this proxy's requests, with their services.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing: BTreeMap<TaskId, ServiceId>,
 }

@@ -138,13 +138,19 @@ impl Memory {
                 // A move may have held tasks of any service.
                 self.room_changed |= crate::moves::is_progress(event);
             }
+            // A service may need a spare task, or no longer.
+            Object::Proxy(new) => {
+                self.services.extend(new.report.failing.values().cloned());
+                if let Some(Object::Proxy(old)) = event.old() {
+                    self.services.extend(old.report.failing.values().cloned());
+                }
+            }
             Object::Standby(_)
             | Object::Webhook(_)
             | Object::BackupTarget(_)
             | Object::BackupSource(_)
             | Object::Ingress(_)
             | Object::Certificate(_)
-            | Object::Proxy(_)
             | Object::Revision(_) => {}
             Object::Volume(record) => {
                 self.room_changed = true;

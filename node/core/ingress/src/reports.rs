@@ -14,6 +14,7 @@ pub fn store(state: &State, node: &NodeId, mut report: ProxyReport) -> Vec<Write
     }
     report.error = report.error.chars().take(ERROR_CHARS_MAX).collect();
     report.drained.retain(|task| state.task(task).is_some());
+    report.failing.retain(|task, _| state.task(task).is_some());
     if !report.challenges.is_empty() {
         let orders = state.certificates().iter().flat_map(|record| &record.order);
         let open: BTreeSet<_> = orders
@@ -53,6 +54,7 @@ pub fn store(state: &State, node: &NodeId, mut report: ProxyReport) -> Vec<Write
 
 fn covers(old: &ProxyReport, new: &ProxyReport) -> bool {
     (old.revision, old.state, &old.error) == (new.revision, new.state, &new.error)
+        && old.failing == new.failing
         && old.drained.is_superset(&new.drained)
         && old.challenges.is_superset(&new.challenges)
 }

@@ -152,7 +152,7 @@ fn failing_tasks(
                 "{logs}; check that port {port} serves HTTP without TLS, or set shoal.http.protocol=https"
             ),
         ),
-        "server-error" => ("responds only with errors (5xx)", logs),
+        "server-error" => ("responds to most requests with errors (5xx)", logs),
         _ => ("fails", logs),
     };
     let node = state.node(&backend.node)?.display_name();

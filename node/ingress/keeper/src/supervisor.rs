@@ -161,6 +161,10 @@ impl Supervisor {
         let serves = errors.is_empty() && self.serving().is_some();
         errors.extend(self.failure.clone());
         let is_busy = |task: &str| self.proxies.iter().any(|proxy| proxy.status.busy.contains(task));
+        let is_at_fault = |task: &str| {
+            self.serving()
+                .is_some_and(|proxy| proxy.status.at_fault.contains(task))
+        };
         Some(ProxyReport {
             revision: settings.revision,
             state: if serves {
@@ -175,6 +179,10 @@ impl Supervisor {
                 .cloned()
                 .collect(),
             challenges: table::challenges(table).filter(|_| serves).cloned().collect(),
+            failing: table::backends(table)
+                .filter(|backend| is_at_fault(backend.task.as_str()))
+                .map(|backend| (backend.task.clone(), backend.service.clone()))
+                .collect(),
         })
     }
 

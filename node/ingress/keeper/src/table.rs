@@ -15,11 +15,15 @@ pub fn settings(table: &IngressTable) -> Option<&SettingsEntry> {
     }
 }
 
-pub fn draining(table: &IngressTable) -> impl Iterator<Item = &BackendEntry> {
+pub fn backends(table: &IngressTable) -> impl Iterator<Item = &BackendEntry> {
     table.values().filter_map(|entry| match &**entry {
-        IngressEntry::Backend(backend) if backend.state == BackendState::Draining => Some(backend),
+        IngressEntry::Backend(backend) => Some(backend),
         _ => None,
     })
+}
+
+pub fn draining(table: &IngressTable) -> impl Iterator<Item = &BackendEntry> {
+    backends(table).filter(|backend| backend.state == BackendState::Draining)
 }
 
 fn drain(backend: &BackendEntry) -> Drain {

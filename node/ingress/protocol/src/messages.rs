@@ -47,8 +47,10 @@ pub struct Response {
     pub busy: BTreeSet<String>,
     /// Why certificates are unusable, by id. An earlier certificate of the same id stays in use.
     pub refused: BTreeMap<String, String>,
-    /// The cause for each task that keeps failing requests: `refused`, `unreachable`, `silent`, `broken` or `server-error`.
+    /// The cause for each task that fails most requests: `refused`, `unreachable`, `silent`, `broken` or `server-error`.
     pub failing: BTreeMap<String, String>,
+    /// Those of `failing` that also fail most requests without the URLs that never work.
+    pub at_fault: BTreeSet<String>,
     /// The tasks that have given a visitor of this process a good response.
     pub proven: BTreeSet<String>,
     /// The names of services for which requests have found no task for longer than an update takes.

@@ -45,6 +45,8 @@ pub struct Backend {
     /// Names its task in the cookies of sticky sessions.
     pub token: u64,
     pub seen: PerWorker<Seen>,
+    /// Each request that waits for its response has a clone.
+    waiting: PerWorker<Arc<()>>,
     /// Only the main thread uses it.
     pub monitor: Mutex<Monitor>,
     pub lines: Lines,
@@ -52,6 +54,8 @@ pub struct Backend {
     avoided_until_ms: AtomicU64,
     /// The monitor's verdict.
     failing: AtomicBool,
+    /// When that began, if it accepts the requests that it fails; otherwise 0.
+    errors_since_ms: AtomicU64,
     /// By class, the most recently used last.
     idle: PerWorker<[Vec<Connection>; 3]>,
 }
@@ -104,10 +108,12 @@ impl Backend {
             tls: false,
             token: 0,
             seen: PerWorker::default(),
+            waiting: PerWorker::default(),
             monitor: Mutex::default(),
             lines: Lines::default(),
             avoided_until_ms: 0.into(),
             failing: false.into(),
+            errors_since_ms: 0.into(),
             idle: PerWorker::default(),
         }
     }
@@ -125,8 +131,30 @@ impl Backend {
         self.failing.load(Relaxed)
     }
 
-    pub fn set_failing(&self, failing: bool) {
-        self.failing.store(failing, Relaxed);
+    pub fn errors_since_ms(&self) -> Option<u64> {
+        Some(self.errors_since_ms.load(Relaxed)).filter(|since| *since != 0)
+    }
+
+    pub fn set_failing(&self, fault: Option<Fault>) {
+        self.failing.store(fault.is_some(), Relaxed);
+        let has_errors = fault.is_some_and(|fault| !fault.is_of_connect());
+        let since = has_errors.then(|| self.errors_since_ms().unwrap_or_else(now_ms));
+        self.errors_since_ms.store(since.unwrap_or(0), Relaxed);
+    }
+
+    /// The request counts as waiting until the result is dropped.
+    pub fn begin_request(&self, class: Class) -> Arc<()> {
+        let mut seen = self.seen.own();
+        (seen.requested, seen.http2) = (true, class == Class::Http2);
+        self.waiting.own().clone()
+    }
+
+    pub fn take_seen(&self) -> Seen {
+        let parts = self.seen.all().map(|mut part| std::mem::take(&mut *part));
+        let mut seen = parts.fold(Seen::default(), Seen::merge);
+        let waiting = self.waiting.all().map(|part| Arc::strong_count(&part) as u32 - 1);
+        seen.waiting = waiting.sum();
+        seen
     }
 
     pub fn take(&self, class: Class) -> Option<Connection> {
@@ -169,14 +197,14 @@ impl Backend {
             Err(_) => now_ms() + AVOID_SILENT_MS,
         };
         self.avoided_until_ms.store(until, Relaxed);
-        let stream = stream.inspect_err(|error| self.seen.own().fail(Fault::of_connect(error)))?;
+        let stream = stream.inspect_err(|error| self.seen.own().fail(Fault::of_connect(error), false))?;
         let line = self.lines.add(stream.socket());
         let pulse = Pulse(stream.socket());
         let sender = if self.tls {
             let stream = backend_tls::connect(stream, self.address.ip(), class == Class::Http2).await;
             let stream = stream.map_err(|error| {
                 self.avoided_until_ms.store(now_ms() + AVOID_REFUSING_MS, Relaxed);
-                self.seen.own().fail(Fault::Broken);
+                self.seen.own().fail(Fault::Broken, false);
                 io::Error::new(ErrorKind::InvalidData, format!("no TLS handshake: {error}"))
             })?;
             handshake(TokioIo::new(stream), class).await

@@ -1,7 +1,7 @@
 //! Chooses the task for a request.
 
 use crate::backend::Backend;
-use crate::table::{Backends, Route};
+use crate::table::Route;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -9,17 +9,18 @@ use std::sync::Arc;
 const CANDIDATES_MAX: usize = 8;
 
 impl Route {
-    /// The least busy backend; equal ones take turns. One that failed recently, or for this request, is chosen only if there is
-    /// no other.
+    /// The least busy backend; equal ones take turns. One that is failing comes after all others, and one that has just refused
+    /// a connection, or failed this request, is chosen only if there is no other.
     pub fn pick(&self, failed: Option<SocketAddr>) -> Option<Arc<Backend>> {
-        let Backends { ready, fallback } = &*self.backends;
         let mut turn = self.service.turn.own();
-        for list in [ready, fallback] {
+        for (list, failing) in self.backends.by_preference() {
             let best = (1..=list.len())
                 .map(|step| (*turn + step) % list.len())
                 .filter(|index| !list[*index].is_avoided() && Some(list[*index].address) != failed)
+                .filter(|index| list[*index].is_failing() == failing)
                 .take(CANDIDATES_MAX)
-                .min_by_key(|index| load(&list[*index]));
+                // Each request holds a reference, and the tables hold equally many to all backends of a route.
+                .min_by_key(|index| Arc::strong_count(&list[*index]));
             if let Some(index) = best {
                 *turn = index;
                 return Some(list[index].clone());
@@ -42,10 +43,4 @@ impl Route {
             .min_by_key(|backend| backend.avoided_until_ms())
             .cloned()
     }
-}
-
-/// Each request holds a reference, and the tables hold equally many to all backends of a route. A failing backend may look idle,
-/// because it fails fast or its visitors give up.
-fn load(backend: &Arc<Backend>) -> (bool, usize) {
-    (backend.is_failing(), Arc::strong_count(backend))
 }

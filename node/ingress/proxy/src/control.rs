@@ -155,6 +155,7 @@ impl Control {
             busy: self.entries.busy(),
             refused: self.entries.refused(),
             failing: self.entries.failing(),
+            at_fault: self.entries.at_fault(),
             proven: self.entries.proven(),
             unserved: self.entries.unserved(),
             counters,

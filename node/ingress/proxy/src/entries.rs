@@ -121,10 +121,26 @@ impl Entries {
     }
 
     pub fn check_health(&self) {
+        let mut recovered = BTreeSet::new();
         for port in self.ports.values() {
             port.service.record_task();
+            let was_failing = port.backend.is_failing();
             port.backend.monitor.lock().tick(&port.backend, &port.target);
+            if was_failing && !port.backend.is_failing() {
+                recovered.insert(&port.service.name);
+            }
         }
+        // The first task to recover from a common cause gets all visitors, so the others could not show that they have too.
+        for port in self.ports.values() {
+            if port.backend.is_failing() && recovered.contains(&port.service.name) {
+                port.backend.monitor.lock().health.begin_trial();
+            }
+        }
+    }
+
+    pub fn at_fault(&self) -> BTreeSet<String> {
+        let ports = self.ports.iter().filter(|(_, port)| port.backend.is_failing());
+        ports.map(|((task, ..), _)| task.clone()).collect()
     }
 
     pub fn failing(&self) -> BTreeMap<String, String> {

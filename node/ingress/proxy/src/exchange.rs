@@ -11,6 +11,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Uri, Version};
 use shoal_node_ingress_protocol::{AccessLog, DURATION_BOUNDS_MS};
 use std::error::Error;
+use std::hash::Hash;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -96,16 +97,30 @@ impl Exchange {
                 .response
                 .and_then(|(status, _)| Fault::of_status(status.as_u16()))
             {
-                Some(fault) => backend.seen.own().fail(fault),
-                None => backend.seen.own().succeed(),
+                Some(fault) => self.record_fault(fault),
+                None => self.record_success(),
             }
         }
     }
 
+    pub fn record_success(&self) {
+        if let (Some(backend), Some(service)) = (&self.backend, &self.service) {
+            service.urls.record_success(self.url());
+            backend.seen.own().succeed();
+        }
+    }
+
     pub fn record_fault(&self, fault: Fault) {
-        self.backend
-            .iter()
-            .for_each(|backend| backend.seen.own().fail(fault));
+        if let (Some(backend), Some(service)) = (&self.backend, &self.service) {
+            let is_expected = service.urls.record_failure(self.url());
+            backend.seen.own().fail(fault, is_expected);
+        }
+    }
+
+    fn url(&self) -> impl Hash {
+        let asks_login = self.visit.as_ref().is_some_and(|visit| visit.asks_login);
+        let target = self.uri.path_and_query().map(|target| target.as_str());
+        (&self.method, self.authority.as_bytes(), target, asks_login)
     }
 
     fn log(&self, status: u16) {

@@ -45,6 +45,11 @@ pub async fn forward(
         Kind::Plain if repeatable => Class::Repeatable,
         _ => Class::Http1,
     };
+    if retreat::avoids_task(exchange)
+        && let Some(dismissal) = Box::pin(retreat::leave_failing_task(exchange)).await
+    {
+        return Err(dismissal);
+    }
     let mut pooled = exchange
         .backend
         .as_ref()
@@ -63,10 +68,7 @@ pub async fn forward(
         exchange.error = None;
         exchange.service.iter().for_each(|service| service.end_outage());
         address(&mut request, exchange, connection.class)?;
-        if let Some(backend) = &exchange.backend {
-            let mut seen = backend.seen.own();
-            (seen.requested, seen.http2) = (true, connection.class == Class::Http2);
-        }
+        let _waiting = (exchange.backend.as_ref()).map(|backend| backend.begin_request(connection.class));
         let sending = {
             let mut spare = Request::default();
             if repeatable {
@@ -114,12 +116,15 @@ pub async fn forward(
 }
 
 /// Returns once the task's host is silent and another task has accepted a connection. Until then the request keeps its own
-/// connection, because the network may recover.
+/// connection, because the network may recover. Fails if its visitor is sent to another node.
 async fn replace_silent(exchange: &Exchange, pulse: &Pulse) -> Result<(Arc<Backend>, Connection), Refusal> {
     loop {
         sleep(SILENCE_CHECK_INTERVAL).await;
         while let Some(left) = SILENCE_MAX.checked_sub(pulse.silence()) {
-            sleep(left + SILENCE_CHECK_INTERVAL).await;
+            tokio::select! {
+                () = sleep(left + SILENCE_CHECK_INTERVAL) => {}
+                refusal = Box::pin(retreat::dismissal_from_failing_task(exchange)) => return Err(refusal),
+            }
         }
         let other = tokio::select! {
             biased;

@@ -1,18 +1,24 @@
-//! Decides whether a task is failing, from its requests and from probes. Pure.
+//! The measure of whether a task serves: its share of failed requests. Pure, with a tick each second as its clock.
 //!
-//! Requests alone cannot decide: a long poll looks like a hang, a scanner causes errors, and without visitors nothing shows a
-//! recovery. So they only raise a doubt, which a probe settles. One good response ends it.
+//! The window has the last seconds in which requests ended, so it also works with few visitors. Each second weighs the same, so a
+//! burst decides nothing. Probes add what visitors cannot show: whether requests that wait are long polls or hang, and whether a
+//! task without visitors still fails.
 
+use std::collections::VecDeque;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 
-/// Before the first probe, and between two.
-const PROBE_PAUSE_MS: u64 = 4_000;
-/// A doubt must last this long to be reported.
-const REPORT_AFTER_MS: u64 = 12_000;
-/// So many seconds with failures and no success outweigh a good probe, while none is further than the gap from the next.
-const STREAK_MIN: u32 = 5;
-const STREAK_GAP_MS: u64 = 15_000;
+/// In seconds with results. Missing ones count as good.
+const WINDOW: usize = 10;
+/// So many of them in a row without a failure end a failure.
+const RECOVERY: usize = 3;
+const RESULT_TICKS_MAX: u64 = 300;
+/// A failing task may get no visitors. After so long without a result, it gets a trial.
+const TRIAL_AFTER_TICKS: u64 = 30;
+/// A probe counts as failed from this age on.
+const OVERDUE_TICKS: u64 = 4;
+/// After a probe that has found nothing.
+const PROBE_PAUSE_TICKS: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -42,6 +48,10 @@ impl Fault {
         }
     }
 
+    pub fn is_of_connect(self) -> bool {
+        matches!(self, Self::Refused | Self::Unreachable)
+    }
+
     pub fn of_transfer(error: &hyper::Error) -> Self {
         let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
         match cause.map(io::Error::kind) {
@@ -56,160 +66,269 @@ impl Fault {
     }
 }
 
-/// A task's requests since the last tick. The fields after `served` cover only the time since the last good response.
+/// A task's requests since the last tick.
 #[derive(Clone, Copy, Default)]
 pub struct Seen {
-    pub served: bool,
     pub requested: bool,
     pub http2: bool,
-    pub failures: u32,
+    pub good: u32,
+    pub failed: u32,
+    /// The part of `failed` whose URL has failed before, and never worked.
+    pub expected: u32,
+    /// Those that have no response yet, whenever they began.
+    pub waiting: u32,
     pub fault: Option<Fault>,
 }
 
 impl Seen {
     pub fn succeed(&mut self) {
-        *self = Self {
-            served: true,
-            ..Self::default()
-        };
+        self.good = self.good.saturating_add(1);
     }
 
-    pub fn fail(&mut self, fault: Fault) {
-        (self.failures, self.fault) = (self.failures.saturating_add(1), Some(fault));
+    pub fn fail(&mut self, fault: Fault, is_expected: bool) {
+        (self.failed, self.fault) = (self.failed.saturating_add(1), Some(fault));
+        self.expected = self.expected.saturating_add(is_expected.into());
     }
 
     pub fn merge(self, other: Self) -> Self {
         Self {
-            served: self.served || other.served,
             requested: self.requested || other.requested,
             http2: self.http2 || other.http2,
-            failures: self.failures.saturating_add(other.failures),
+            good: self.good + other.good,
+            failed: self.failed + other.failed,
+            expected: self.expected + other.expected,
+            waiting: self.waiting + other.waiting,
             fault: self.fault.or(other.fault),
         }
     }
 }
 
-/// The evidence against a task since its last good response.
 #[derive(Default)]
 pub struct Health {
     /// It has given a visitor a good response.
     pub is_proven: bool,
-    doubt: Option<Doubt>,
-    failures: u32,
-    confirmed: Option<Fault>,
-    streak: Option<Streak>,
+    now: u64,
+    /// The oldest first.
+    window: VecDeque<Second>,
+    /// Since when most requests have failed or waited, unless a probe has succeeded since.
+    doubt_since: Option<u64>,
+    /// The visitors' requests that the task has accepted and failed, since it last served.
+    errors: u32,
+    /// The last probe's result, which counts as a request in each second. `None` unless probes can see the failure: that one path
+    /// works says nothing of the errors of others.
+    probed: Option<Result<(), Fault>>,
+    probing_since: Option<u64>,
+    next_probe: u64,
 }
 
-struct Doubt {
-    since_ms: u64,
-    probe_ms: u64,
-}
-
-struct Streak {
-    fault: Fault,
-    ticks: u32,
-    first_ms: u64,
-    last_ms: u64,
+struct Second {
+    at: u64,
+    share: f32,
+    /// Without the expected failures.
+    own_share: f32,
+    fault: Option<Fault>,
 }
 
 impl Health {
-    pub fn observe(&mut self, seen: Seen, now_ms: u64) {
-        if seen.served {
-            *self = Self {
-                is_proven: true,
-                ..Self::default()
+    pub fn observe(&mut self, mut seen: Seen) {
+        self.now += 1;
+        self.is_proven |= seen.good > 0;
+        if seen.failed + seen.waiting > seen.good || (seen.requested && seen.good == 0) {
+            self.doubt_since.get_or_insert(self.now);
+            match seen.fault {
+                Some(fault) if fault.is_of_connect() => self.probed = Some(Err(fault)),
+                _ => self.errors = self.errors.saturating_add(seen.failed),
+            }
+        } else if seen.good > 0 {
+            (self.doubt_since, self.errors, self.probed, self.probing_since) = (None, 0, None, None);
+        }
+        if self
+            .probing_since
+            .is_some_and(|since| self.now == since + OVERDUE_TICKS)
+        {
+            self.probed = Some(Err(Fault::Silent));
+            // The seconds for which the probe, and the visitor before it, have waited.
+            for _ in 0..=OVERDUE_TICKS {
+                let mut waited = Seen::default();
+                waited.fail(Fault::Silent, false);
+                self.add(waited);
+            }
+        }
+        match self.probed {
+            Some(Err(fault)) => {
+                seen.failed += if fault == Fault::Silent { seen.waiting } else { 0 };
+                seen.fail(seen.fault.unwrap_or(fault), false);
+            }
+            Some(Ok(())) if seen.failed == 0 => seen.succeed(),
+            _ => {}
+        }
+        self.add(seen);
+        self.window
+            .retain(|second| self.now < second.at + RESULT_TICKS_MAX);
+        if (self.window.back()).is_some_and(|last| self.now >= last.at + TRIAL_AFTER_TICKS) {
+            self.begin_trial();
+        }
+        if self.fault().is_none() {
+            self.probed.take_if(|result| result.is_ok());
+        }
+    }
+
+    fn add(&mut self, seen: Seen) {
+        if seen.good + seen.failed == 0 {
+            return;
+        }
+        if self.window.len() == WINDOW {
+            self.window.pop_front();
+        }
+        let share = |failed: u32| failed as f32 / (failed + seen.good).max(1) as f32;
+        self.window.push_back(Second {
+            at: self.now,
+            share: share(seen.failed),
+            own_share: share(seen.failed - seen.expected),
+            fault: seen.fault,
+        });
+    }
+
+    /// Lets visitors reach the task again, unless its probes fail. Their next failure restores the verdict.
+    pub fn begin_trial(&mut self) {
+        if self.probed.is_none_or(|result| result.is_ok()) {
+            self.window.drain(..self.window.len().saturating_sub(WINDOW / 2));
+        }
+    }
+
+    pub fn needs_probe(&self) -> bool {
+        let has_doubt = self.doubt_since.is_some_and(|since| since < self.now);
+        (has_doubt || self.probed.is_some()) && !self.is_probing() && self.now >= self.next_probe
+    }
+
+    pub fn begin_probe(&mut self) {
+        self.probing_since = Some(self.now);
+    }
+
+    /// Becomes false if visitors' results make the running probe needless.
+    pub fn is_probing(&self) -> bool {
+        self.probing_since.is_some()
+    }
+
+    pub fn record_probe(&mut self, result: Result<(), Fault>) {
+        self.probing_since = None;
+        if result.is_ok() && self.fault().is_none() {
+            self.errors = 0;
+        }
+        // An application may have no use for the probe's path, so visitors must have had errors too.
+        let counts = |fault: &Fault| !matches!(fault, Fault::ServerError | Fault::Broken) || self.errors >= 2;
+        match result.err().filter(counts) {
+            Some(fault) => self.probed = Some(Err(fault)),
+            None => (self.doubt_since, self.probed) = (None, self.probed.map(|_| Ok(()))),
+        }
+        self.next_probe = self.now
+            + if self.probed.is_some() {
+                1
+            } else {
+                PROBE_PAUSE_TICKS
             };
-        }
-        if seen.requested || seen.fault.is_some() {
-            self.doubt.get_or_insert(Doubt {
-                since_ms: now_ms,
-                probe_ms: now_ms + PROBE_PAUSE_MS,
-            });
-        }
-        self.failures = self.failures.saturating_add(seen.failures);
-        self.streak
-            .take_if(|streak| now_ms > streak.last_ms + STREAK_GAP_MS);
-        if let Some(fault) = seen.fault {
-            let (ticks, first_ms) = self
-                .streak
-                .as_ref()
-                .map_or((0, now_ms), |old| (old.ticks, old.first_ms));
-            self.streak = Some(Streak {
-                fault,
-                ticks: ticks.saturating_add(1),
-                first_ms,
-                last_ms: now_ms,
-            });
-        }
     }
 
-    pub fn needs_probe(&self, now_ms: u64) -> bool {
-        self.doubt.as_ref().is_some_and(|doubt| now_ms >= doubt.probe_ms)
-    }
-
-    pub fn record_probe(&mut self, result: Result<(), Fault>, now_ms: u64) {
-        match (result, &mut self.doubt) {
-            (Ok(()), _) => (self.doubt, self.confirmed, self.failures) = (None, None, 0),
-            // An application may have no use for the probe's path, so visitors must have had errors too.
-            (Err(Fault::ServerError | Fault::Broken), _) if self.failures < 2 => {
-                (self.doubt, self.confirmed) = (None, None)
-            }
-            (Err(fault), Some(doubt)) => {
-                doubt.probe_ms = now_ms + PROBE_PAUSE_MS;
-                self.confirmed = (now_ms >= doubt.since_ms + REPORT_AFTER_MS).then_some(fault);
-            }
-            (Err(_), None) => {}
-        }
-    }
-
+    /// The latest cause, if most requests fail.
     pub fn fault(&self) -> Option<Fault> {
-        let is_long = |streak: &&Streak| {
-            streak.ticks >= STREAK_MIN && streak.last_ms >= streak.first_ms + REPORT_AFTER_MS
-        };
-        self.confirmed
-            .or(self.streak.as_ref().filter(is_long).map(|streak| streak.fault))
+        let latest = self.window.iter().rev().find_map(|second| second.fault);
+        latest.filter(|_| self.fails_most(|second| second.share))
+    }
+
+    /// Whether most requests fail even without those that would fail on any task, so that visitors may be better off elsewhere.
+    pub fn is_at_fault(&self) -> bool {
+        self.fails_most(|second| second.own_share)
+    }
+
+    fn fails_most(&self, share: fn(&Second) -> f32) -> bool {
+        let shares = || self.window.iter().rev().map(share);
+        shares().sum::<f32>() > WINDOW as f32 / 2.0 && shares().take(RECOVERY).any(|share| share > 0.0)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Fault::{Refused, ServerError, Silent};
     use super::*;
 
-    /// One character for each second: a request that waits (`w`), gets 500 (`e`) or succeeds (`s`). Probes fail with `fault` for
-    /// the first 100 s. Returns the first and the last second with a report.
-    fn reported(visits: &str, fault: Option<Fault>) -> Option<(u64, u64)> {
-        let (mut health, mut seconds) = (Health::default(), Vec::new());
-        for (second, visit) in (0..200).zip(visits.chars().chain(std::iter::repeat(' '))) {
-            let mut seen = Seen {
-                requested: visit != ' ',
-                ..Seen::default()
-            };
-            match visit {
-                'e' => seen.fail(Fault::ServerError),
-                's' => seen.succeed(),
-                _ => {}
+    /// `visits` has a word for each second, with a letter for each request: it waits (`w`), is refused (`r`), gets 500 (`e`), gets the
+    /// 500 of a URL that never works (`x`) or succeeds (`s`). Probes fail with `fault` for the first 100 s. Returns the periods of the
+    /// verdict, as their first and last seconds.
+    fn periods(visits: &str, fault: Option<Fault>, verdict: fn(&Health) -> bool) -> Vec<(u64, u64)> {
+        let (mut health, mut periods) = (Health::default(), Vec::<(u64, u64)>::new());
+        for (second, word) in (1..200).zip(visits.split(' ').chain(std::iter::repeat(""))) {
+            let mut seen = Seen::default();
+            for request in word.chars() {
+                seen.requested = true;
+                match request {
+                    'w' => seen.waiting += 1,
+                    'r' => seen.fail(Refused, false),
+                    's' => seen.succeed(),
+                    _ => seen.fail(ServerError, request == 'x'),
+                }
             }
-            health.observe(seen, second * 1000);
-            if health.needs_probe(second * 1000) {
-                health.record_probe(fault.filter(|_| second < 100).map_or(Ok(()), Err), second * 1000);
+            let fault = fault.filter(|_| second < 100);
+            if health.is_probing() && fault != Some(Silent) {
+                health.record_probe(fault.map_or(Ok(()), Err));
             }
-            seconds.extend(health.fault().map(|_| second));
+            health.observe(seen);
+            if health.needs_probe() {
+                health.begin_probe();
+            }
+            match periods.last_mut() {
+                _ if !verdict(&health) => {}
+                Some((_, last)) if *last + 1 == second => *last = second,
+                _ => periods.push((second, second)),
+            }
         }
-        Some((*seconds.first()?, *seconds.last()?))
+        periods
+    }
+
+    fn reported(visits: &str, fault: Option<Fault>) -> Vec<(u64, u64)> {
+        periods(visits, fault, |health| health.fault().is_some())
     }
 
     #[test]
-    fn a_failure_lasts_until_recovery_without_further_visitors() {
-        assert_eq!(reported("w", Some(Fault::Silent)), Some((12, 99)));
-        assert_eq!(reported("ee", Some(Fault::ServerError)), Some((12, 99)));
-        assert_eq!(reported(&"e".repeat(30), None), Some((12, 44)));
+    fn a_task_fails_although_one_request_in_five_succeeds() {
+        assert_eq!(reported(&"eeees ".repeat(200), None), [(7, 199)]);
+        assert_eq!(reported(&"e e e e s ".repeat(40), None), [(7, 199)]);
+        assert_eq!(reported(&"wwwws ".repeat(99), Some(Silent)), [(6, 101)]);
     }
 
     #[test]
-    fn single_errors_scans_and_long_polls_are_no_failure() {
-        assert_eq!(reported("e", Some(Fault::ServerError)), None);
-        assert_eq!(reported(&"eeeeeeeees".repeat(20), Some(Fault::ServerError)), None);
-        assert_eq!(reported("eeeeeeee", None), None);
-        assert_eq!(reported(&"w".repeat(200), None), None);
+    fn a_failure_ends_with_the_outage() {
+        let visits = "s ".repeat(20) + &"eeeeeeee ".repeat(30) + &"s ".repeat(20);
+        assert_eq!(reported(&visits, None), [(26, 52)]);
+    }
+
+    #[test]
+    fn probes_follow_a_failure_without_further_visitors() {
+        assert_eq!(reported("w", Some(Silent)), [(6, 101)]);
+        assert_eq!(reported("r", Some(Refused)), [(6, 101)]);
+        assert_eq!(reported("ee", Some(ServerError)), [(7, 101)]);
+    }
+
+    #[test]
+    fn few_visitors_suffice_and_a_trial_needs_one_failure() {
+        let rare = format!("e{}", " ".repeat(20));
+        assert_eq!(reported(&rare.repeat(10), None), [(101, 199)]);
+        let visits = "e ".repeat(10) + &" ".repeat(50) + "e";
+        assert_eq!(reported(&visits, None), [(6, 39), (61, 90)]);
+    }
+
+    #[test]
+    fn single_errors_bursts_and_long_polls_are_no_failure() {
+        assert_eq!(reported("e", Some(ServerError)), []);
+        assert_eq!(reported(&"eesss ".repeat(200), Some(ServerError)), []);
+        assert_eq!(reported(&format!("{} s ", "e".repeat(1000)).repeat(2), None), []);
+        assert_eq!(reported(&"www ".repeat(200), None), []);
+    }
+
+    #[test]
+    fn a_url_that_never_works_is_reported_but_moves_no_visitor() {
+        let crawl = "e ".to_owned() + &"xxxxxxxx ".repeat(200);
+        assert_eq!(reported(&crawl, None), [(6, 199)]);
+        assert_eq!(periods(&crawl, None, Health::is_at_fault), []);
+        assert_eq!(periods(&crawl, Some(ServerError), Health::is_at_fault).len(), 1);
     }
 }

@@ -40,6 +40,7 @@ mod table;
 mod target;
 mod tls;
 mod tunnel;
+mod urls;
 mod workers;
 
 use std::path::Path;

@@ -2,8 +2,7 @@
 
 use crate::backend::{Backend, Class};
 use crate::body::Upload;
-use crate::health::{Fault, Health, Seen};
-use crate::shared::now_ms;
+use crate::health::{Fault, Health};
 use futures_util::FutureExt;
 use http::header::{HOST, USER_AGENT};
 use http::{Request, Version};
@@ -41,26 +40,25 @@ pub struct Monitor {
 
 impl Monitor {
     pub fn tick(&mut self, backend: &Backend, target: &Target) {
-        let parts = backend.seen.all().map(|mut part| std::mem::take(&mut *part));
-        let (seen, now) = (parts.fold(Seen::default(), Seen::merge), now_ms());
-        self.health.observe(seen, now);
+        // Unconstrained, because one tick may collect more results than a task's budget allows.
+        if let Some(probe) = self.probe.take_if(|probe| probe.is_finished()) {
+            let result = tokio::task::unconstrained(probe).now_or_never();
+            self.health
+                .record_probe(result.and_then(Result::ok).unwrap_or(Ok(())));
+        }
+        let seen = backend.take_seen();
+        self.health.observe(seen);
         if seen.requested {
             self.http2 = seen.http2;
         }
-        if let Some(outdated) = self.probe.take_if(|_| seen.served) {
-            outdated.abort();
+        if let Some(needless) = self.probe.take_if(|_| !self.health.is_probing()) {
+            needless.abort();
         }
-        let finished = self.probe.take_if(|probe| probe.is_finished());
-        // Unconstrained, because one tick may collect more results than a task's budget allows.
-        if let Some(Ok(result)) = finished.and_then(|probe| tokio::task::unconstrained(probe).now_or_never())
-        {
-            self.health.record_probe(result, now);
-        }
-        backend.set_failing(self.health.fault().is_some());
-        if self.probe.is_none()
-            && self.health.needs_probe(now)
+        backend.set_failing(self.health.fault().filter(|_| self.health.is_at_fault()));
+        if self.health.needs_probe()
             && let Ok(permit) = RUNNING.try_acquire()
         {
+            self.health.begin_probe();
             // A copy, because a reference to the backend would delay its drain.
             let mut copy = Backend::new(backend.address, backend.h2c || self.http2);
             copy.tls = backend.tls;

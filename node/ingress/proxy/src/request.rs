@@ -186,10 +186,7 @@ pub fn relay(
         return response.map(|body| Download::new(body, exchange));
     };
     headers::set_upgrade(response.headers_mut(), protocol);
-    exchange
-        .backend
-        .iter()
-        .for_each(|backend| backend.seen.own().succeed());
+    exchange.record_success();
     let (client, task) = (exchange.client.clone(), hyper::upgrade::on(&mut response));
     *client.tunnel.lock() = Some(Box::new(Tunnel { task, exchange }));
     response.map(|_| Download::Own(None))

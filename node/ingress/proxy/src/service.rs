@@ -1,12 +1,14 @@
 //! A service's counters and held requests.
 
 use crate::shared::now_ms;
+use crate::urls::Urls;
 use crate::workers::PerWorker;
 use shoal_node_ingress_protocol::{Limits, ServiceCounters};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 const HOLD_STEP: Duration = Duration::from_millis(100);
 /// Longer than the usual gap in a stop-first update.
@@ -19,6 +21,7 @@ pub struct Service {
     pub name: String,
     pub counters: PerWorker<ServiceCounters>,
     pub turn: PerWorker<usize>,
+    pub urls: Urls,
     /// Each held request has a clone.
     held: Arc<()>,
     /// When requests first and last found no task; the first is 0 once one has.
@@ -28,6 +31,7 @@ pub struct Service {
     no_task_since_ms: AtomicU64,
     /// Its visitors are sent to other nodes.
     stranded: AtomicBool,
+    stranding: Notify,
 }
 
 impl Service {
@@ -89,6 +93,16 @@ impl Service {
 
     pub fn set_stranded(&self, stranded: bool) {
         self.stranded.store(stranded, Relaxed);
+        if stranded {
+            self.stranding.notify_waiters();
+        }
+    }
+
+    pub async fn until_stranded(&self) {
+        let stranding = self.stranding.notified();
+        if !self.is_stranded() {
+            stranding.await;
+        }
     }
 
     pub fn total(&self) -> ServiceCounters {

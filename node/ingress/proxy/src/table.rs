@@ -131,6 +131,12 @@ impl Host {
 }
 
 impl Backends {
+    /// Each list with whether its failing backends are meant, or the others.
+    pub fn by_preference(&self) -> [(&[Arc<Backend>], bool); 4] {
+        let Self { ready, fallback } = self;
+        [(ready, false), (fallback, false), (ready, true), (fallback, true)]
+    }
+
     pub fn all(&self) -> impl Iterator<Item = &Arc<Backend>> {
         self.ready.iter().chain(&self.fallback)
     }

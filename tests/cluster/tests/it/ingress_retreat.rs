@@ -1,13 +1,22 @@
 //! A visitor who knows all nodes' addresses, and always tries the broken node first.
 
+use crate::across_nodes::{ok, words};
 use crate::ingress_process::{create, enable};
 use serde_json::json;
-use shoal_tests_cluster::Cluster;
+use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, eventually, run, run_ok};
 use std::time::{Duration, Instant};
 
 const SERVED_AGAIN_WITHIN: Duration = Duration::from_secs(10);
 const LIMIT: Duration = Duration::from_secs(60);
+/// Responds with the container's name if `$CHECK` succeeds or the path is `/static`, and otherwise with 500.
+const APPLICATION: &str = r#"cat >/app <<'END'
+read -r method path rest
+while read -r line && [ ${#line} -gt 1 ]; do :; done
+{ [ "$path" = /static ] || eval "$CHECK"; } >/dev/null 2>&1 </dev/null && status='200 OK' || status='500 Failed'
+printf 'HTTP/1.1 %s\r\nConnection: close\r\nContent-Length: %s\r\n\r\n%s' "$status" ${#HOSTNAME} "$HOSTNAME"
+END
+exec nc -ll -p 80 -e sh /app"#;
 
 struct Scene {
     visitor: Host,
@@ -26,6 +35,18 @@ impl Scene {
     fn deploy(&self, name: &str, node: usize) {
         let script = "hostname >/tmp/index.html; exec httpd -f -h /tmp";
         create(&self.c.hosts[node], name, "internal", script);
+        for node in 0..3 {
+            self.await_page(name, node);
+        }
+    }
+
+    fn deploy_application(&self, name: &str, options: &str, check: &str) {
+        let line = format!(
+            "service create -d --no-resolve-image --stop-signal KILL --name {name} {options} \
+             -l shoal.http.host={name}.lan -l shoal.http.tls=internal -e"
+        );
+        let rest = [&format!("CHECK={check}"), IMAGE, "sh", "-c", APPLICATION];
+        self.c.hosts[0].docker_ok(&[&words(&line)[..], &rest].concat());
         for node in 0..3 {
             self.await_page(name, node);
         }
@@ -99,6 +120,76 @@ fn visitors_leave_a_node_that_is_cut_off_and_its_own_site_stays_up() {
         s.reconnect();
         s.await_page("web", cut);
         s.c.await_ready(3);
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn visitors_leave_a_replica_that_is_cut_off_from_its_database() {
+    let s = Scene::new(1);
+    let (manager, all) = (&s.c.hosts[0], [2, 0, 1]);
+    ok(manager, "network create -d overlay back");
+    ok(
+        manager,
+        &format!(
+            "service create -d --no-resolve-image --stop-signal KILL --name db --network back --constraint node.role==manager {IMAGE} httpd -f -h /www"
+        ),
+    );
+    // The first fails at once, and the second hangs.
+    for (name, check) in [
+        ("fails", "timeout 1 wget -O- http://db/"),
+        ("hangs", "wget -O- http://db/ || sleep 100"),
+    ] {
+        s.deploy_application(name, "--network back --mode global", check);
+        let mut replicas = std::collections::BTreeSet::new();
+        eventually("all replicas serve", LIMIT, || {
+            replicas.extend(s.visit(name, &[2]));
+            (replicas.len() == 3).then_some(())
+        });
+        s.cut_off(2);
+        let since = Instant::now();
+        eventually("another node serves", LIMIT, || s.visit(name, &all));
+        println!("{name} was served after {:?}", since.elapsed());
+        assert!(since.elapsed() < Duration::from_secs(15));
+        for _ in 0..10 {
+            s.visit(name, &all).expect("the visitor stays served");
+            std::thread::sleep(Duration::from_millis(500));
+        }
+        s.reconnect();
+        s.await_page(name, 2);
+        s.c.await_ready(3);
+        ok(manager, &format!("service rm {name}"));
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_replica_that_fails_most_requests_is_listed_and_gets_a_spare_during_a_hold() {
+    let mut s = Scene::new(1);
+    s.deploy_application("web", "--constraint node.role==worker", "[ ! -e /broken ]");
+    let container = |node: usize| ok(&s.c.hosts[node], "ps -q -f name=^web").trim().to_owned();
+    let node = if container(1).is_empty() { 2 } else { 1 };
+    ok(
+        &s.c.hosts[node],
+        &format!("exec {} touch /broken", container(node)),
+    );
+    let visit = |s: &Scene| {
+        let line = "-sk -m 5 --noproxy * --resolve web.lan:443:127.0.0.1 https://web.lan/static";
+        run_ok(s.c.hosts[0].command("curl").args(words(line)));
+        Vec::from_iter((0..4).filter_map(|_| s.visit("web", &[0]))).pop()
+    };
+    eventually("the route is listed", LIMIT, || {
+        assert_eq!(visit(&s), None);
+        let status = run(&mut s.c.hosts[0].shoal_command(&["status"]));
+        String::from_utf8_lossy(&status.stdout)
+            .contains("most requests")
+            .then_some(())
+    });
+    // The hold for a stopped daemon is longer than the limit.
+    s.c.hosts[node].stop();
+    eventually("a spare serves", LIMIT, || visit(&s));
+    for _ in 0..10 {
+        s.visit("web", &[0]).expect("the original gets no visitors");
     }
 }
 

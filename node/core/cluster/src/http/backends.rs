@@ -62,6 +62,13 @@ fn is_served(state: &State, task: &Task) -> bool {
         .any(|other| other.status.state == TaskState::Running && is_desired(other))
 }
 
+/// Whether the task fails most requests of a proxy whose report is current.
+pub(crate) fn is_failing(state: &State, task: &Task) -> bool {
+    let nodes = proxy_nodes(state).filter(|node| node.status.state == NodeState::Ready);
+    let mut proxies = nodes.filter_map(|node| state.proxy(&node.id));
+    port(task).is_some() && proxies.any(|proxy| proxy.report.failing.contains_key(&task.id))
+}
+
 /// As the task's node has reported it.
 pub fn port(task: &Task) -> Option<u16> {
     task.status.container.as_ref()?.http_port

@@ -8,7 +8,7 @@ mod proxies;
 pub mod unguarded;
 
 pub use backends::{backend, port};
-pub(crate) use backends::{is_outdated, still_using};
+pub(crate) use backends::{is_failing, is_outdated, still_using};
 pub use claims::{Conflict, conflict, conflict_with, grantable, is_stopped, requested, stack, wildcard_of};
 pub(crate) use claims::{grant, is_routed};
 pub use proxies::{enabled, is_named, proxy_nodes, runs_proxy, secret_certificate_id};

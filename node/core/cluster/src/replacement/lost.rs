@@ -3,7 +3,7 @@
 //! To the rest of the orchestrator a stranded task is not wanted, so its replica gets another one. Its desired state is
 //! unchanged, so its node keeps it running.
 //!
-//! A hold keeps a node's tasks from being stranded, except for one of a service that has no reachable replica. That task's
+//! A hold keeps a node's tasks from being stranded, except for one of a service that has no replica that serves. That task's
 //! replacement is a *spare*: it serves while the hold lasts, and gives way if the original turns out to be running.
 //!
 //! Such a task on a node with a broken data path gets a spare too. It is never stopped for it, because it still serves that
@@ -19,7 +19,7 @@ use crate::step::earliest;
 use crate::task::{
     by_age, ended_by_itself, is_assigned, is_desired, is_on_lost_node, is_over, is_wanted, occupies,
 };
-use crate::{enforcer, liveness, volumes};
+use crate::{enforcer, http, liveness, volumes};
 use shoal_raft_objects::{ConditionKind, Node, NodeState, Service, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -187,7 +187,10 @@ fn judge_spare(
     }
     let serves = others.iter().any(|other| has_taken_over(state, other));
     let is_needed = || {
-        (is_isolated || !node.is_in_service() || task.status.state < TaskState::Running)
+        (is_isolated
+            || !node.is_in_service()
+            || task.status.state < TaskState::Running
+            || http::is_failing(state, task))
             && reachable(state, service).all(|other| other.slot == task.slot)
     };
     let confirmed_at = confirmation_time(state, node);
@@ -200,7 +203,7 @@ fn judge_spare(
     })
 }
 
-/// The tasks that get requests, or will once they run.
+/// The tasks that serve requests, or will once they run.
 fn reachable<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item = &'a Arc<Task>> {
     state.tasks_of_service(&service.id).filter(|task| {
         is_wanted(task)
@@ -209,6 +212,7 @@ fn reachable<'a>(state: &'a State, service: &'a Service) -> impl Iterator<Item =
             && (is_serving(task) || !is_on_lost_node(state, task))
             && !is_isolated(state, task)
             && predecessor(state, task).is_none()
+            && !http::is_failing(state, task)
     })
 }
 

@@ -51,7 +51,9 @@ pub fn question(table: &Table, head: &Parts) -> Option<Question> {
     let route = percent_decode_str(route).decode_utf8_lossy();
     let (name, path) = route.split_at(route.find('/').unwrap_or(route.len()));
     let route = table.host(name).and_then(|host| host.route(path).ok());
-    Some(Question::Route(route.map(reach::tasks).unwrap_or_default()))
+    Some(Question::Route(
+        route.map(|route| reach::tasks(route, 0)).unwrap_or_default(),
+    ))
 }
 
 pub async fn answer(shared: &Shared, question: Question) -> (StatusCode, String) {

@@ -1,4 +1,4 @@
-//! Moves visitors to another node while this proxy's table is outdated and their site's tasks are out of its reach.
+//! Moves visitors to another node while this proxy's table is outdated and no task in its reach serves their site.
 //!
 //! Clients try a name's next address only when a connect fails, so the proxy closes its ports. That hits all sites, which is
 //! why it first asks other proxies, and closes them only briefly while it serves any site.
@@ -23,7 +23,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const WHY: &str = "this node cannot reach the service: connect again, to any address of the name";
+const WHY: &str = "this node cannot reach the service, or the service fails here: connect again, to any address of the name";
 
 /// Succeeds if the request's client should try another node now, which its next connect will make it do.
 pub fn try_dismiss(exchange: &Exchange) -> Option<Refusal> {
@@ -41,6 +41,41 @@ pub fn try_dismiss(exchange: &Exchange) -> Option<Refusal> {
 pub async fn dismissal(exchange: &Exchange) -> Refusal {
     loop {
         if let Some(refusal) = try_dismiss(exchange) {
+            return refusal;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Whether the request's task is failing, and other nodes should serve its visitors.
+pub fn avoids_task(exchange: &Exchange) -> bool {
+    exchange
+        .backend
+        .as_ref()
+        .is_some_and(|backend| backend.is_failing())
+        && exchange
+            .service
+            .as_ref()
+            .is_some_and(|service| service.is_stranded())
+}
+
+/// Waits for [`try_dismiss`] to succeed, as long as [`avoids_task`] holds.
+pub async fn leave_failing_task(exchange: &Exchange) -> Option<Refusal> {
+    while avoids_task(exchange) {
+        if let Some(refusal) = try_dismiss(exchange) {
+            return Some(refusal);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    None
+}
+
+/// Returns once a request that waits for its task's response should [leave](leave_failing_task) it.
+pub async fn dismissal_from_failing_task(exchange: &Exchange) -> Refusal {
+    let service = exchange.service.as_ref().expect("the request has a route");
+    loop {
+        service.until_stranded().await;
+        if let Some(refusal) = leave_failing_task(exchange).await {
             return refusal;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

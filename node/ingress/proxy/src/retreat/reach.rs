@@ -1,4 +1,4 @@
-//! Tests whether a route's tasks, and those of its login service, accept connections.
+//! Tests whether a route, and its login service, have a task that accepts connections and is not failing.
 
 use super::verdict::Reach;
 use crate::table::Route;
@@ -14,19 +14,35 @@ use tokio::net::TcpStream;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(1200);
 const TASKS_MAX: usize = 32;
 
-/// The tasks of each service that a route's requests need. Addresses only, because a reference to a backend would delay its drain.
-pub type Tasks = Vec<Vec<SocketAddr>>;
+/// The tasks of each service that a route's requests need.
+pub type Tasks = Vec<Vec<Task>>;
 
-pub fn tasks(route: &Route) -> Tasks {
-    let needed = [route].into_iter().chain(route.login.as_deref());
-    needed.map(addresses).collect()
+/// A reference to its backend would delay its drain.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Task {
+    address: SocketAddr,
+    /// Not for its connects, of which a new one knows more.
+    is_failing: bool,
 }
 
-fn addresses(route: &Route) -> Vec<SocketAddr> {
-    let mut all = Vec::from_iter(route.backends.ready.iter().chain(&route.backends.fallback));
-    all.sort_by_cached_key(|backend| backend.avoided_until_ms());
-    let first = all.into_iter().take(TASKS_MAX);
-    first.map(|backend| backend.address).collect()
+/// Failures that began before `since_ms` do not count.
+pub fn tasks(route: &Route, since_ms: u64) -> Tasks {
+    let needed = [route].into_iter().chain(route.login.as_deref());
+    needed.map(|route| candidates(route, since_ms)).collect()
+}
+
+pub fn has_failing(tasks: &Tasks) -> bool {
+    tasks.iter().flatten().any(|task| task.is_failing)
+}
+
+fn candidates(route: &Route, since_ms: u64) -> Vec<Task> {
+    let mut all = Vec::from_iter(route.backends.all());
+    all.sort_by_cached_key(|backend| (backend.avoided_until_ms(), backend.is_failing()));
+    let first = all.into_iter().take(TASKS_MAX).map(|backend| Task {
+        address: backend.address,
+        is_failing: backend.errors_since_ms().is_some_and(|began| began >= since_ms),
+    });
+    first.collect()
 }
 
 pub async fn of(tasks: &Tasks) -> Reach {
@@ -34,11 +50,12 @@ pub async fn of(tasks: &Tasks) -> Reach {
     reaches.into_iter().max().unwrap_or(Reach::Refused)
 }
 
-async fn of_service(tasks: &[SocketAddr]) -> Reach {
-    let mut connects = FuturesUnordered::from_iter(tasks.iter().copied().map(connect));
-    let mut reach = Reach::Refused;
-    while let Some(result) = connects.next().await {
+async fn of_service(tasks: &[Task]) -> Reach {
+    let connects = tasks.iter().map(async |task| (task, connect(task.address).await));
+    let (mut connects, mut reach) = (FuturesUnordered::from_iter(connects), Reach::Refused);
+    while let Some((task, result)) = connects.next().await {
         match result {
+            Ok(_) if task.is_failing => reach = reach.max(Reach::Failing),
             Ok(_) => return Reach::Accepted,
             Err(error) if is_silence(&error) => reach = Reach::Silent,
             Err(_) => {}

@@ -3,17 +3,21 @@
 use super::verdict::{self, Failure, Reach, Stance};
 use super::{checkup, reach};
 use crate::service::Service;
-use crate::shared::Shared;
+use crate::shared::{Shared, now_ms};
 use futures_util::StreamExt;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, maybe_done};
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// A task can fail for so long because of a cut before this proxy knows of the cut.
+const CUT_NOTICED_MS: u64 = 10_000;
 /// For each step of a round. If there are more, the rest count as served.
 const SITES_MAX: usize = 64;
 
@@ -25,8 +29,36 @@ struct Site {
     tasks: reach::Tasks,
 }
 
+impl Site {
+    /// Failing requests may end too soon to be seen in progress.
+    fn has_visitors(&self) -> bool {
+        self.service.has_visitors() || reach::has_failing(&self.tasks)
+    }
+
+    /// `None` if this proxy serves it.
+    async fn examine(&self, peers: &[SocketAddr]) -> Option<Failure> {
+        let mut asked = pin!(maybe_done(join_all(
+            peers.iter().map(|peer| checkup::ask(*peer, &self.route))
+        )));
+        let mut reach = pin!(reach::of(&self.tasks));
+        // After a cut both take their whole timeout, so they overlap if a failure is likely.
+        let reach = tokio::select! {
+            reach = &mut reach => reach,
+            () = &mut asked, if reach::has_failing(&self.tasks) => reach.await,
+        };
+        if reach == Reach::Accepted {
+            return None;
+        }
+        asked.as_mut().await;
+        let peers = asked.take_output()?;
+        Some(Failure { reach, peers })
+    }
+}
+
 struct Survey {
     shared: &'static Shared,
+    /// An earlier failure of a task has another cause than the loss of contact, and is not specific to this node.
+    since_ms: u64,
     stranded: Vec<Arc<Service>>,
     /// The route that last showed that this proxy is of use. Trying it first spares the others a connection in each round.
     witness: String,
@@ -35,6 +67,7 @@ struct Survey {
 pub async fn run(shared: &'static Shared) {
     let mut survey = Survey {
         shared,
+        since_ms: 0,
         stranded: Vec::new(),
         witness: String::new(),
     };
@@ -45,6 +78,7 @@ pub async fn run(shared: &'static Shared) {
     };
     loop {
         until_detached(true).await;
+        survey.since_ms = now_ms().saturating_sub(CUT_NOTICED_MS);
         tokio::select! {
             () = until_detached(false) => {}
             () = survey.repeat() => {}
@@ -68,35 +102,30 @@ impl Survey {
         }
         let mut visited = self.sites();
         // Those that are stranded have no visitors while the ports are closed.
-        visited.sort_by_cached_key(|site| (!site.service.is_stranded(), !site.service.has_visitors()));
-        let wanted = |site: &&Site| site.service.is_stranded() || site.service.has_visitors();
+        visited.sort_by_cached_key(|site| (!site.service.is_stranded(), !site.has_visitors()));
+        let wanted = |site: &&Site| site.service.is_stranded() || site.has_visitors();
         let others = visited.split_off(visited.iter().take_while(wanted).take(SITES_MAX).count());
 
-        let reaches = join_all(visited.iter().map(|site| reach::of(&site.tasks))).await;
-        let failed = visited.iter().zip(reaches);
-        let failed = Vec::from_iter(failed.filter(|(_, reach)| *reach != Reach::Accepted));
+        let examined = join_all(visited.iter().map(|site| site.examine(&peers))).await;
+        let examined = visited.iter().zip(examined);
+        let failed = Vec::from_iter(examined.filter_map(|(site, failure)| Some((site, failure?))));
         if failed.is_empty() {
             return self.conclude(Stance::Serving, Vec::new());
         }
-        let failures = failed.iter().map(async |(site, reach)| Failure {
-            reach: *reach,
-            peers: join_all(peers.iter().map(|peer| checkup::ask(*peer, &site.route))).await,
-        });
-        let serves_others = async { failed.len() < visited.len() || self.serves_any(&others).await };
-        let (failures, serves_others) = join(join_all(failures), serves_others).await;
-
-        let judged = failed.iter().zip(&failures);
-        let stranded = judged
+        let serves_others = failed.len() < visited.len() || self.serves_any(&others).await;
+        let stranded = failed
+            .iter()
             .filter(|(_, failure)| failure.is_stranded(serves_others))
-            .map(|((site, _), _)| site.service.clone());
-        self.conclude(verdict::stance(&failures, serves_others), stranded.collect());
+            .map(|(site, _)| site.service.clone());
+        let stance = verdict::stance(failed.iter().map(|(_, failure)| failure), serves_others);
+        self.conclude(stance, stranded.collect());
     }
 
     fn sites(&self) -> Vec<Site> {
         let (table, mut sites) = (self.shared.table.load(), BTreeMap::new());
         for (name, route) in table.routes() {
             if route.rules.as_ref().is_none_or(|rules| rules.is_forwarded()) {
-                let key = (&route.service.name, reach::tasks(route));
+                let key = (&route.service.name, reach::tasks(route, self.since_ms));
                 sites.entry(key).or_insert_with_key(|(_, tasks)| Site {
                     service: route.service.clone(),
                     route: format!("{name}{}/", route.prefix),
@@ -140,7 +169,7 @@ impl Survey {
             let names = BTreeSet::from_iter(self.stranded.iter().map(|service| &*service.name));
             let names = Vec::from_iter(names).join(", ");
             let cause = format!(
-                "this node is out of touch with the cluster, and reaches no task of {names} or of a login service for it"
+                "this node is out of touch with the cluster, and no task of {names}, or of a login service for it, serves its requests"
             );
             self.shared.log.notice(&match stance {
                 Stance::Serving => "no longer sending visitors to other nodes".into(),

@@ -8,9 +8,12 @@ const OPEN_MS: u64 = 5_000;
 /// The best result of connecting to a service's tasks. For a route that needs two services, the greater one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reach {
+    /// By one that is not failing.
     Accepted,
     /// All refused, or there is none.
     Refused,
+    /// Those that accepted fail most requests, as when they have lost their database.
+    Failing,
     /// At least one did not respond at all.
     Silent,
 }
@@ -18,16 +21,16 @@ pub enum Reach {
 /// What another node's proxy says of a route. The best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peer {
-    /// It reaches a task, and its table is current.
+    /// It reaches a task that serves, and its table is current.
     Current,
-    /// It reaches a task.
+    /// It reaches a task that serves.
     Detached,
     /// Its host responds, but it does not vouch for the route.
     Useless,
     Silent,
 }
 
-/// A route that has visitors, and no task that this proxy reaches.
+/// A route that has visitors, and no task that serves them through this proxy.
 pub struct Failure {
     pub reach: Reach,
     pub peers: Vec<Peer>,
@@ -50,7 +53,7 @@ impl Failure {
             Some(Peer::Current | Peer::Detached) => true,
             None | Some(Peer::Useless) => false,
             // A node that is cut off cannot tell that from being the last one. Several nodes rarely fail at once, but one does.
-            Some(Peer::Silent) => self.reach == Reach::Silent && (self.peers.len() > 1 || !serves_others),
+            Some(Peer::Silent) => self.reach >= Reach::Failing && (self.peers.len() > 1 || !serves_others),
         }
     }
 }
@@ -108,7 +111,26 @@ mod tests {
     #[test]
     fn visitors_move_only_if_another_node_may_serve_them() {
         let (unsure, superseded) = (Partial { superseded: false }, Partial { superseded: true });
-        let cases: [(_, _, &[_], _); 8] = [
+        let cases: [(_, _, &[_], _); 12] = [
+            ("a bug on a single host", Reach::Failing, &[], [Serving, Serving]),
+            (
+                "a bug on all nodes",
+                Reach::Failing,
+                &[Useless, Silent],
+                [Serving, Serving],
+            ),
+            (
+                "a cut from the database",
+                Reach::Failing,
+                &[Silent, Silent],
+                [Withdrawn, unsure],
+            ),
+            (
+                "a database that has moved",
+                Reach::Failing,
+                &[Current],
+                [Withdrawn, superseded],
+            ),
             ("a single host", Reach::Silent, &[], [Serving, Serving]),
             ("a crash", Reach::Silent, &[Useless, Silent], [Serving, Serving]),
             (

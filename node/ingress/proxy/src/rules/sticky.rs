@@ -52,14 +52,12 @@ pub fn pick(
         // A device changes its address within its /64.
         IpAddr::V6(address) => (address.to_bits() >> 64) as u64,
     };
-    [&backends.ready, &backends.fallback]
-        .into_iter()
-        .find_map(|list| {
-            let usable = list.iter().filter(|backend| {
-                !backend.is_avoided() && !backend.is_failing() && Some(backend.address) != failed
-            });
-            let rank = |backend: &&Arc<Backend>| token((backend.token ^ address).to_be_bytes());
-            let named = usable.clone().find(|backend| Some(backend.token) == session);
-            named.or_else(|| usable.max_by_key(rank)).cloned()
-        })
+    backends.by_preference().into_iter().find_map(|(list, failing)| {
+        let usable = list.iter().filter(|backend| {
+            !backend.is_avoided() && backend.is_failing() == failing && Some(backend.address) != failed
+        });
+        let rank = |backend: &&Arc<Backend>| token((backend.token ^ address).to_be_bytes());
+        let named = usable.clone().find(|backend| Some(backend.token) == session);
+        named.or_else(|| usable.max_by_key(rank)).cloned()
+    })
 }

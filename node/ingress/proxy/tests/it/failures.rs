@@ -144,3 +144,24 @@ async fn lasting_failures_are_reported_until_the_task_recovers() {
     task_on(socket, "late");
     until(async || !status().await.failing.contains_key("refused")).await;
 }
+
+#[tokio::test]
+async fn tasks_that_fail_four_requests_in_five_are_reported_until_the_outage_ends() {
+    let tasks = [true; 2].map(crate::tasks::application);
+    let mut proxy = Proxy::start(&[tasks[0].0, tasks[1].0]).await;
+    has(&proxy.get("/page").await, &[" 200 "]);
+    for (is_cut, failing) in [(true, 2), (false, 0)] {
+        let since = std::time::Instant::now();
+        for (_, flag) in &tasks {
+            flag.store(is_cut, std::sync::atomic::Ordering::Relaxed);
+        }
+        until(async || {
+            for path in ["/page", "/page", "/page", "/page", "/static"] {
+                proxy.get(path).await;
+            }
+            proxy.call(Request::Status).await.failing.len() == failing
+        })
+        .await;
+        assert!(is_cut || since.elapsed().as_secs() < 10);
+    }
+}

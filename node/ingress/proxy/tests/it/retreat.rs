@@ -3,11 +3,13 @@
 use crate::clients::*;
 use crate::proxy::*;
 use crate::silence::Link;
-use crate::tasks::{bound, task, task_on};
+use crate::tasks::{application, bound, task, task_on};
 use serde_json::{from_value, json};
 use shoal_node_ingress_protocol::Request;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const HEALTH: &str = "GET /.shoal/health HTTP/1.0\n\n";
@@ -27,6 +29,27 @@ impl Proxy {
 
     async fn is_open(&self) -> bool {
         TcpStream::connect(self.http).await.is_ok() && TcpStream::connect(self.https).await.is_ok()
+    }
+
+    /// Returns false if the ports are closed.
+    async fn try_visit(&self, path: &str) -> bool {
+        let Ok(mut stream) = TcpStream::connect(self.http).await else {
+            return false;
+        };
+        let text = format!("GET {path} HTTP/1.0\r\nHost: {PLAIN}\r\n\r\n");
+        stream.write_all(text.as_bytes()).await.is_ok() && stream.read_to_end(&mut Vec::new()).await.is_ok()
+    }
+
+    /// Until the task has been reported for several rounds of the survey.
+    async fn assert_stays_open(&mut self, path: &str) {
+        let mut reported = 0;
+        until(async || {
+            assert!(self.try_visit(path).await);
+            reported += self.call(Request::Status).await.failing.len();
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            reported == 25
+        })
+        .await;
     }
 
     /// For several of its rounds, with a daemon that runs.
@@ -175,4 +198,67 @@ async fn visitors_move_if_only_the_login_service_of_one_route_is_out_of_reach() 
     );
     until(async || proxy.is_open().await).await;
     has(&proxy.get("/open").await, &["task web"]);
+}
+
+#[tokio::test]
+async fn a_node_that_is_cut_off_from_the_database_closes_its_ports_until_its_task_serves() {
+    let (dead, (web, is_cut)) = ([Link::down(), Link::down()], application(false));
+    let mut proxy = Proxy::start(&[web]).await;
+    proxy.detach(true, &[dead[0].address, dead[1].address]).await;
+    is_cut.store(true, Relaxed);
+    until(async || !proxy.try_visit("/page").await).await;
+    is_cut.store(false, Relaxed);
+    until(async || proxy.is_open().await).await;
+    has(&proxy.get("/page").await, &[" 200 "]);
+}
+
+#[tokio::test]
+async fn a_request_that_waits_for_a_hung_task_moves_too() {
+    let (dead, (socket, hung)) = ([Link::down(), Link::down()], bound());
+    let _listener = socket.listen(128).unwrap();
+    let mut proxy = Proxy::start(&[hung]).await;
+    proxy.add_other_site().await;
+    proxy.detach(true, &[dead[0].address, dead[1].address]).await;
+    has(&proxy.get("/").await, &[" 307 "]);
+    until(async || proxy.is_open().await).await;
+    has(&proxy.raw(OTHER).await, &["task other"]);
+    has(
+        &proxy.raw(&head("POST", "/", "")).await,
+        &[" 503 ", "connect again"],
+    );
+}
+
+#[tokio::test]
+async fn a_url_that_never_works_closes_no_port_but_one_that_stops_working_does() {
+    let (dead, (web, is_cut)) = ([Link::down(), Link::down()], application(true));
+    let mut proxy = Proxy::start(&[web]).await;
+    proxy.detach(true, &[dead[0].address, dead[1].address]).await;
+    has(&proxy.get("/page").await, &[" 200 "]);
+    proxy.assert_stays_open("/bug").await;
+    assert!(proxy.call(Request::Status).await.at_fault.is_empty());
+    is_cut.store(true, Relaxed);
+    until(async || !proxy.try_visit("/page").await).await;
+}
+
+#[tokio::test]
+async fn an_application_that_fails_on_all_nodes_leaves_the_last_one_open() {
+    let (web, is_broken) = application(false);
+    is_broken.store(true, Relaxed);
+    let (mut first, mut last) = (Proxy::start(&[web]).await, Proxy::start(&[web]).await);
+    first.detach(true, &[last.http]).await;
+    last.detach(true, &[first.http]).await;
+    until(async || !first.try_visit("/page").await).await;
+    last.assert_stays_open("/page").await;
+    until(async || first.is_open().await).await;
+}
+
+#[tokio::test]
+async fn a_failure_from_before_the_loss_of_contact_closes_no_port() {
+    let (dead, (web, is_broken)) = ([Link::down(), Link::down()], application(false));
+    is_broken.store(true, Relaxed);
+    let mut proxy = Proxy::start(&[web]).await;
+    for detached in [false, false, false, true] {
+        proxy.detach(detached, &[dead[0].address, dead[1].address]).await;
+        proxy.assert_stays_open("/page").await;
+    }
 }

@@ -8,6 +8,9 @@ use hyper::body::{Frame, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::{TcpSocket, TcpStream};
 
 /// Refuses connections until it listens.
@@ -30,6 +33,31 @@ pub fn task_on(socket: TcpSocket, name: &'static str) -> SocketAddr {
             .serve_connection_with_upgrades(TokioIo::new(stream), service)
             .await;
     })
+}
+
+/// While the flag is set, it has lost its database: `/page` gets 500, and `/` too unless that is static. `/bug` always gets 500.
+pub fn application(has_static_root: bool) -> (SocketAddr, Arc<AtomicBool>) {
+    let flag = Arc::new(AtomicBool::new(false));
+    let is_cut = flag.clone();
+    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
+        let fails = match request.uri().path() {
+            "/bug" => true,
+            "/page" => is_cut.load(Relaxed),
+            "/" => is_cut.load(Relaxed) && !has_static_root,
+            _ => false,
+        };
+        std::future::ready(
+            Response::builder()
+                .status(if fails { 500 } else { 200 })
+                .body(full("")),
+        )
+    });
+    let address = serve(bound().0, move |stream, _| {
+        let connection = hyper::server::conn::http1::Builder::new()
+            .serve_connection(TokioIo::new(stream), service.clone());
+        async move { drop(connection.await) }
+    });
+    (address, flag)
 }
 
 /// On each connection, sends the next text after each head, and then closes.
