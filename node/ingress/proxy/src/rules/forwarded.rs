@@ -8,7 +8,7 @@ use crate::forward::{Kind, forward, pick_again};
 use crate::headers::address_value;
 use crate::refusal::{self, Refusal};
 use crate::target;
-use http::header::{CONTENT_LENGTH, HOST};
+use http::header::{CONTENT_LENGTH, HOST, SET_COOKIE};
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode};
 use hyper::body::{Body, Incoming};
@@ -62,6 +62,7 @@ impl Forwarded {
         if !response.status().is_success() {
             return Err(Stop::Login(Box::new(response)));
         }
+        Visit::of(exchange).cookies = response.headers().get_all(SET_COOKIE).iter().cloned().collect();
         edits::remove(headers, &self.copied);
         for (name, value) in response.headers() {
             if self.copied.contains(name) {

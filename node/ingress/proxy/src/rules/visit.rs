@@ -41,6 +41,8 @@ pub struct Visit {
     pub authority: Option<HeaderValue>,
     /// The request that is being sent is the one to the login service.
     pub asks_login: bool,
+    /// Set by the login service as it admitted the request, such as a renewed session.
+    pub(super) cookies: Vec<HeaderValue>,
     /// The task that the client's cookie names.
     session: Option<u64>,
 }
@@ -69,6 +71,7 @@ impl Visit {
             target: None,
             authority: None,
             asks_login: false,
+            cookies: Vec::new(),
             session: rules.cookie.as_ref().and_then(|name| sticky::read(headers, name)),
         })
     }
@@ -91,11 +94,13 @@ pub async fn serve(
         Err(stop) => Err(stop),
     };
     let task = exchange.backend.as_ref().map(|backend| backend.token);
+    let cookies = std::mem::take(&mut Visit::of(&mut exchange).cookies);
     let mut response = match response {
         Ok(response) => relay(exchange, response, kind),
-        Err(stop) => return end(&rules, exchange, stop),
+        Err(stop) => return with_cookies(end(&rules, exchange, stop), cookies),
     };
     rules.response.apply(response.headers_mut());
+    let mut response = with_cookies(response, cookies);
     if let (Some(name), Some(task)) = (&rules.cookie, task)
         && session != Some(task)
     {
@@ -106,6 +111,19 @@ pub async fn serve(
         Some(offer) => offer.apply(response),
         None => response,
     }
+}
+
+/// Puts them before the task's own, which therefore prevail, as a logout must.
+fn with_cookies(mut response: Response<Download>, mut cookies: Vec<HeaderValue>) -> Response<Download> {
+    if !cookies.is_empty() {
+        let headers = response.headers_mut();
+        cookies.extend(headers.get_all(SET_COOKIE).iter().cloned());
+        headers.remove(SET_COOKIE);
+        for cookie in cookies {
+            headers.append(SET_COOKIE, cookie);
+        }
+    }
+    response
 }
 
 /// A load balancer in an allowed private network would admit all its visitors. A proxy that is listed by itself, or that has a

@@ -234,3 +234,22 @@ async fn a_missing_login_service_leaves_its_headers_reserved() {
     has(&seen, &["task web"]);
     lacks(&seen, &["root"]);
 }
+
+#[tokio::test]
+async fn a_renewed_session_reaches_the_visitor_whatever_the_task_responds() {
+    let login = scripted(&["HTTP/1.1 204 OK\nSet-Cookie: a=1\nSet-Cookie: b=2\nConnection: close\n\n"]);
+    let mut proxy = Proxy::start(&[scripted(&["HTTP/1.1 204 OK\nSet-Cookie: a=own\n\n"])]).await;
+    proxy.set_backend("login", backend("login", login)).await;
+    proxy
+        .routes(json!([{"path": "/", "rules": {"login": forwarded(login.port())}}]))
+        .await;
+    let renewed = "set-cookie: a=1\r\nset-cookie: b=2\r\n";
+    has(
+        &proxy.get("/").await,
+        &[&format!("{renewed}set-cookie: a=own\r\n")],
+    );
+    proxy
+        .set_backend("0", backend("web", scripted(&["nonsense\n\n"])))
+        .await;
+    has(&proxy.get("/").await, &[" 502 ", renewed]);
+}
