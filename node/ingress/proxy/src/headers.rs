@@ -179,6 +179,12 @@ pub fn prepare_response(headers: &mut HeaderMap) {
     if headers.contains_key(TRANSFER_ENCODING) {
         headers.remove(CONTENT_LENGTH);
     }
+    // hyper has checked that repeated lengths agree, but an HTTP/2 client accepts only one.
+    if tokens(headers, &CONTENT_LENGTH).count() > 1 {
+        let first = tokens(headers, &CONTENT_LENGTH).next().unwrap_or_default();
+        let first = HeaderValue::from_bytes(first).expect("it is part of a valid value");
+        headers.insert(CONTENT_LENGTH, first);
+    }
     strip(headers, |_| false);
 }
 

@@ -128,3 +128,22 @@ async fn a_trailer_cannot_pass_for_a_header() {
     let body = soon(soon(response).await.unwrap().collect()).await.unwrap();
     assert_eq!(body.trailers().unwrap().keys().collect::<Vec<_>>(), ["a"]);
 }
+
+#[tokio::test]
+async fn a_repeated_length_reaches_the_client_once() {
+    for (lengths, status) in [
+        ("4\nContent-Length: 4", 200),
+        ("4, 4", 200),
+        ("4\nContent-Length: 3", 502),
+    ] {
+        let text = format!("HTTP/1.1 200 OK\nContent-Length: {lengths}\n\npage");
+        let proxy = Proxy::start(&[scripted(vec![&*text.leak()].leak())]).await;
+        let mut sender = proxy.http2().await;
+        let response = soon(sender.send_request(request("/").body(full("")).unwrap()))
+            .await
+            .unwrap();
+        assert_eq!(response.status(), status);
+        let sent = Vec::from_iter(response.headers().get_all("content-length"));
+        assert!(status == 502 || sent == ["4"], "{sent:?}");
+    }
+}
