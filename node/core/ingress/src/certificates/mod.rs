@@ -6,6 +6,7 @@ pub mod accounts;
 mod challenge;
 mod choice;
 pub mod dns;
+mod ec_key;
 mod failure;
 mod forms;
 mod pem;

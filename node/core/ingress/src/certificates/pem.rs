@@ -1,5 +1,6 @@
 //! Reads a key and its certificates from PEM, however the file was put together. No error quotes the input.
 
+use super::ec_key;
 use super::forms::{self, blocks};
 use super::record::timestamp;
 use rustls::crypto::ring::sign::any_supported_type;
@@ -62,7 +63,7 @@ impl Bundle {
             }
             .into());
         }
-        let (key, public_key) = private_key(&text)?;
+        let (key, public_key) = private_key(&text, &all)?;
         let own = (0..all.len()).filter(|&index| all[index].public_key().raw == public_key);
         let own = own.max_by_key(|&index| all[index].validity().not_after.timestamp());
         let own = own.ok_or(
@@ -145,7 +146,7 @@ pub(super) fn printable(text: &str) -> String {
 }
 
 /// The key's block, and its public key as a certificate has it.
-fn private_key(text: &str) -> Result<(String, Vec<u8>), &'static str> {
+fn private_key(text: &str, certificates: &[X509Certificate]) -> Result<(String, Vec<u8>), &'static str> {
     let block = match &*blocks(text, "PRIVATE KEY")? {
         [] => return Err("it has no private key: put the key and the chain into one PEM file"),
         [block] => block.clone(),
@@ -154,11 +155,16 @@ fn private_key(text: &str) -> Result<(String, Vec<u8>), &'static str> {
     if block.contains("BEGIN ENCRYPTED") || block.contains(",ENCRYPTED") {
         return Err("its key is encrypted: remove the passphrase with `openssl pkey -in FILE`");
     }
-    let der = PrivateKeyDer::from_pem_slice(block.as_bytes()).ok();
-    let public = der.and_then(|der| Some(any_supported_type(&der).ok()?.public_key()?.to_vec()));
-    let public =
-        public.ok_or("its key must be ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits")?;
-    Ok((block, public))
+    let read = |block: &str| PrivateKeyDer::from_pem_slice(block.as_bytes()).ok();
+    let der = read(&block);
+    let completed = certificates
+        .iter()
+        .filter_map(|certificate| ec_key::complete(der.as_ref()?, certificate.public_key()));
+    let usable = [block].into_iter().chain(completed).find_map(|block| {
+        let public = any_supported_type(&read(&block)?).ok()?.public_key()?.to_vec();
+        Some((block, public))
+    });
+    usable.ok_or("its key must be ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits, and belong to one of its certificates")
 }
 
 /// The indexes of `own` and of its issuers, each after a certificate that it has signed.
