@@ -28,13 +28,14 @@ script_compose-versions() {
   done
 }
 
-# Renews in the window that the CA suggests, which only a newer Pebble does.
+# Renews in the window that the CA suggests, and orders by profile, which both need a newer Pebble.
 script_newer-pebble() {
   local newer
   newer=$(unpacked pebble sid newer-pebble usr/bin/pebble -h)
   # The newer DNS server has other options.
   cp "$SHOAL_TEST_PEBBLE-challtestsrv" "$newer-challtestsrv"
   SHOAL_TEST_PEBBLE=$newer cargo_test tests/cluster --ignored suggested_window
+  SHOAL_TEST_PEBBLE=$newer cargo_test tests/cluster --ignored key_type_and_profile
 }
 
 # Drives every screen and action of the dashboard in Chromium, on three nodes.

@@ -16,6 +16,11 @@ pub struct IngressSettings {
     /// PEM, for an ACME server whose certificate the hosts do not trust.
     #[serde(rename = "ACMECA")]
     pub acme_ca: String,
+    /// The kind of certificate to order, by the CA's name for it. Empty for the CA's default.
+    #[serde(rename = "ACMEProfile", skip_serializing_if = "String::is_empty")]
+    pub acme_profile: String,
+    /// Of the certificates that are issued from now on.
+    pub key_type: KeyType,
     /// Of the external account binding; its key is never shown.
     #[serde(rename = "EABKeyID", skip_serializing_if = "String::is_empty")]
     pub eab_key_id: String,
@@ -41,6 +46,8 @@ impl Default for IngressSettings {
             email: String::new(),
             acme_directory: ACME_DIRECTORY_DEFAULT.into(),
             acme_ca: String::new(),
+            acme_profile: String::new(),
+            key_type: KeyType::default(),
             eab_key_id: String::new(),
             constraints: Vec::new(),
             nodes: Vec::new(),
@@ -63,6 +70,15 @@ impl IngressSettings {
     }
 }
 
+/// The curve of a site's ECDSA key.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeyType {
+    #[default]
+    P256,
+    P384,
+}
+
 /// The requests that a proxy logs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -82,6 +98,9 @@ pub struct EnableIngress {
     pub acme_directory: Option<String>,
     #[serde(rename = "ACMECA")]
     pub acme_ca: Option<String>,
+    #[serde(rename = "ACMEProfile")]
+    pub acme_profile: Option<String>,
+    pub key_type: Option<KeyType>,
     /// An empty one removes it, as does another directory.
     pub external_account: Option<ExternalAccount>,
     pub constraints: Option<Vec<String>>,

@@ -47,6 +47,10 @@ fn args(command: Command) -> Command {
         one("email", "address", "Contact address for the account at the CA"),
         one("acme-directory", "url", "ACME directory of the CA (default: Let's Encrypt)"),
         one("acme-ca", "file", "PEM file with the root that signed a private ACME server's own certificate"),
+        one("acme-profile", "string", "Kind of certificate to order, such as Let's Encrypt's tlsserver (default: the CA's own)"),
+        one("key-type", "string", "Curve of new certificates' ECDSA keys: p256 (default) or p384")
+            .value_parser(["p256", "p384"])
+            .hide_possible_values(true),
         one("eab-key-id", "string", "Key ID of the external account binding that some CAs require"),
         one("eab-key-file", "file", "File with that binding's HMAC key, or - for standard input"),
         many("node", "Run the proxy only on these nodes (default: all)"),
@@ -117,6 +121,8 @@ fn request(m: &ArgMatches) -> Result<EnableIngress> {
         email: text(m, "email").map(Into::into),
         acme_directory: directory.map(Into::into),
         acme_ca: text(m, "acme-ca").map(read_ca).transpose()?,
+        acme_profile: text(m, "acme-profile").map(Into::into),
+        key_type: serde_json::from_value(text(m, "key-type").into())?,
         external_account: external_account(m)?,
         constraints: values("constraint"),
         nodes: values("node"),

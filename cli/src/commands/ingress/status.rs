@@ -7,7 +7,7 @@ use crate::parse::text;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::json;
-use shoal_api_types::ingress::{IngressSettings, IngressStatus, ProxyState, ProxyStatus};
+use shoal_api_types::ingress::{IngressSettings, IngressStatus, KeyType, ProxyState, ProxyStatus};
 use shoal_api_types::labels::HTTP_HOST;
 
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
@@ -62,6 +62,14 @@ fn table(header: &str, mut rows: Vec<String>, if_empty: &str) -> String {
 fn settings(settings: &IngressSettings) -> String {
     let all = [
         ("CA", settings.acme_directory.clone()),
+        ("ACME profile", settings.acme_profile.clone()),
+        (
+            "Key type",
+            match settings.key_type {
+                KeyType::P256 => String::new(),
+                KeyType::P384 => "p384".into(),
+            },
+        ),
         ("Email", settings.email.clone()),
         ("EAB key ID", settings.eab_key_id.clone()),
         ("Nodes", settings.nodes.join(", ")),

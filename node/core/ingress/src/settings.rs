@@ -26,11 +26,23 @@ pub fn enable(state: &State, request: EnableIngress) -> Result<Vec<Write>, Strin
     }
     let binding = crate::certificates::accounts::binding(state.ingress().map(|old| &**old), &request)?;
     let eab_key = Some(binding.key).filter(|key| !key.0.is_empty());
+    // Each CA has its own profiles.
+    let is_same_ca = request
+        .acme_directory
+        .as_ref()
+        .is_none_or(|new| *new == old.acme_directory);
+    let kept_profile = if is_same_ca {
+        old.acme_profile
+    } else {
+        String::new()
+    };
     let trusted = request.trusted_proxies.unwrap_or(old.trusted_proxies);
     let settings = IngressSettings {
         email: request.email.unwrap_or(old.email),
         acme_directory: request.acme_directory.unwrap_or(old.acme_directory),
         acme_ca: request.acme_ca.unwrap_or(old.acme_ca),
+        acme_profile: request.acme_profile.unwrap_or(kept_profile),
+        key_type: request.key_type.unwrap_or(old.key_type),
         eab_key_id: binding.key_id,
         constraints: request.constraints.unwrap_or(old.constraints),
         nodes: request.nodes.unwrap_or(old.nodes),
@@ -131,11 +143,12 @@ fn check(settings: &IngressSettings) -> Result<(), String> {
         email,
         acme_directory,
         acme_ca,
+        acme_profile,
         constraints,
         ..
     } = settings;
     let lists = [constraints, &settings.nodes, &settings.trusted_proxies];
-    let mut texts = constraints.iter().chain([email, acme_directory]);
+    let mut texts = constraints.iter().chain([email, acme_directory, acme_profile]);
     if lists.iter().any(|list| list.len() > ITEMS_MAX) || texts.any(|text| text.len() > TEXT_BYTES_MAX) {
         return Err(format!(
             "a setting can have at most {ITEMS_MAX} values of {TEXT_BYTES_MAX} bytes"
@@ -161,6 +174,11 @@ fn check(settings: &IngressSettings) -> Result<(), String> {
     }
     if !acme_directory.strip_prefix("https://").is_some_and(is_word) {
         return Err("invalid ACME directory: use an https:// URL without credentials".into());
+    }
+    if !acme_profile.is_empty() && !is_word(acme_profile) {
+        return Err(format!(
+            "invalid ACME profile {acme_profile:?}: use a name that the CA lists, such as tlsserver"
+        ));
     }
     let is_public = acme_ca.contains("-----BEGIN CERTIFICATE-----") && !acme_ca.contains("PRIVATE KEY");
     if acme_ca.len() > CA_BYTES_MAX || !(acme_ca.is_empty() || is_public) {

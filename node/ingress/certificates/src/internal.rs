@@ -1,12 +1,14 @@
 //! The CA for private names and placeholders. It is separate from the cluster's CA, so its certificates identify no node or user.
 
 use crate::error::{Error, Result};
+use crate::key;
 use crate::store::Store;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
 use shoal_api_types::backup::Secret;
+use shoal_api_types::ingress::KeyType;
 use shoal_node_core_ingress::certificates::{self, Bundle};
 use shoal_raft_objects::Time;
 use shoal_raft_objects::certificate::KeyedChain;
@@ -34,9 +36,10 @@ pub(crate) async fn issue(store: &Store, hosts: &[String]) -> Result<()> {
     if hosts.is_empty() {
         return Ok(());
     }
+    let kind = store.state().ingress().map(|ingress| ingress.settings.key_type);
     let (now, mut signed) = (store.now(), Vec::new());
     for host in hosts {
-        signed.push((host, sign(&root, host, now)?));
+        signed.push((host, sign(&root, host, kind.unwrap_or_default(), now)?));
         // The leader's other loops share this task.
         tokio::task::yield_now().await;
     }
@@ -67,12 +70,9 @@ fn new_root(cluster: &str) -> Result<KeyedChain> {
     })
 }
 
-fn sign(root: &KeyedChain, host: &str, now: Time) -> Result<Bundle> {
+fn sign(root: &KeyedChain, host: &str, kind: KeyType, now: Time) -> Result<Bundle> {
     let issuer = Issuer::from_ca_cert_pem(&root.chain, KeyPair::from_pem(&root.key.0)?)?;
-    let (key, mut params) = (
-        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
-        CertificateParams::new([host.to_owned()])?,
-    );
+    let (key, mut params) = (key::generate(kind)?, CertificateParams::new([host.to_owned()])?);
     params
         .distinguished_name
         .push(DnType::CommonName, format!("{host:.COMMON_NAME_CHARS_MAX$}"));

@@ -12,6 +12,7 @@ mod account;
 mod dns;
 mod error;
 mod internal;
+mod key;
 mod leader;
 mod order;
 mod renewal_info;

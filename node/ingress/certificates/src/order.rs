@@ -2,7 +2,7 @@
 
 use crate::account::Acme;
 use crate::error::{Error, Result, parts};
-use crate::{dns, renewal_info};
+use crate::{dns, key, renewal_info};
 use instant_acme::{
     Account, ChallengeStatus, ChallengeType, Identifier, NewOrder, Order, OrderStatus, RetryPolicy,
 };
@@ -91,11 +91,17 @@ async fn open(acme: &Acme, account: &Account, host: &str) -> Result<(Order, Secr
             found => return Ok((found?, stored.key.clone())),
         }
     }
-    let order = place(account, host, record.issued_by(directory)).await?;
+    let order = place(
+        account,
+        host,
+        &acme.settings.acme_profile,
+        record.issued_by(directory),
+    )
+    .await?;
     let stored = certificate::Order {
         directory: directory.clone(),
         url: order.url().into(),
-        key: Secret(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem()),
+        key: Secret(key::generate(acme.settings.key_type)?.serialize_pem()),
         started_at: now,
         challenges: Vec::new(),
     };
@@ -106,11 +112,21 @@ async fn open(acme: &Acme, account: &Account, host: &str) -> Result<(Order, Secr
 }
 
 /// A renewal that names its predecessor is exempt from rate limits. Not every CA accepts that, and none twice.
-async fn place(account: &Account, host: &str, old: Option<&certificate::Issued>) -> Result<Order> {
+async fn place(
+    account: &Account,
+    host: &str,
+    profile: &str,
+    old: Option<&certificate::Issued>,
+) -> Result<Order> {
     let names = [Identifier::Dns(host.into())];
+    check_profile(account, profile)?;
+    let order = || match profile {
+        "" => NewOrder::new(&names),
+        _ => NewOrder::new(&names).profile(profile),
+    };
     if let Some(old) = old.and_then(renewal_info::identifier) {
         match account
-            .new_order(&NewOrder::new(&names).replaces(old))
+            .new_order(&order().replaces(old))
             .await
             .map_err(Error::Acme)
         {
@@ -118,7 +134,24 @@ async fn place(account: &Account, host: &str, old: Option<&certificate::Issued>)
             placed => return placed,
         }
     }
-    Ok(account.new_order(&NewOrder::new(&names)).await?)
+    Ok(account.new_order(&order()).await?)
+}
+
+/// A CA without profiles would ignore the request for one.
+fn check_profile(account: &Account, profile: &str) -> Result<()> {
+    let mut offered = Vec::from_iter(account.profiles().map(|profile| profile.name));
+    if profile.is_empty() || offered.contains(&profile) {
+        return Ok(());
+    }
+    offered.sort_unstable();
+    let others = match offered.is_empty() {
+        true => String::new(),
+        false => format!(", or to one of {offered:?}"),
+    };
+    Err(Error::Explained(Failure::new(
+        FailureReason::Other,
+        format!("the CA has no profile {profile:?}: set --acme-profile to '' for its default{others}"),
+    )))
 }
 
 async fn validate(acme: &Acme, order: &mut Order, host: &str) -> Result<()> {

@@ -144,3 +144,25 @@ fn an_external_account_is_bound_and_its_key_is_never_shown() {
     shown += &(shoal(node, "ingress status --format json") + &node.log());
     assert!(shown.contains("kid-1") && !shown.contains(KEY));
 }
+
+#[test]
+#[ignore = "needs a newer Pebble"]
+fn orders_use_the_selected_key_type_and_profile() {
+    let site = Site::new(Cluster::form(1, 0), DAY);
+    let node = &site.cluster.hosts[0];
+    site.pebble.point_all(node);
+    shoal(node, "ingress enable --key-type p384 --acme-profile missing");
+    site.serve("web", &format!("{NAME},shop.internal"));
+    await_failure(node, NAME, FailureReason::Other);
+    let message = certificate(node, NAME).failure.unwrap().message;
+    assert!(message.contains(r#"one of ["default"]"#), "{message}");
+
+    shoal(node, "ingress enable --acme-profile default");
+    site.await_https(NAME);
+    for name in [NAME, "shop.internal"] {
+        let script = format!(
+            "openssl s_client -connect 127.0.0.1:443 -servername {name} </dev/null | openssl x509 -text"
+        );
+        assert!(run_ok(node.command("sh").args(["-c", &script])).contains("NIST CURVE: P-384"));
+    }
+}
