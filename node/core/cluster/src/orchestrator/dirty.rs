@@ -38,8 +38,10 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
         return false;
     }
     let (mut wanted, mut made) = (wanted.clone(), TaskSpec::clone(&task.spec));
-    defaults::complete_task(&mut wanted);
-    defaults::complete_task(&mut made);
+    for spec in [&mut wanted, &mut made] {
+        defaults::complete_task(spec);
+        sort_sets(spec);
+    }
     if node.is_some_and(|node| constraint::satisfies(node, &wanted)) {
         wanted.placement.clone_from(&made.placement);
     }
@@ -47,4 +49,47 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
         wanted.set_pull_auth(made.pull_auth().cloned());
     }
     wanted != made
+}
+
+/// Clients order these lists differently, and the order has no effect.
+fn sort_sets(spec: &mut TaskSpec) {
+    if let Some(container) = &mut spec.container_spec {
+        container.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+        container
+            .secrets
+            .sort_by(|a, b| a.secret_name.cmp(&b.secret_name));
+        container
+            .configs
+            .sort_by(|a, b| a.config_name.cmp(&b.config_name));
+        container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
+        container.capability_add.sort();
+        container.capability_drop.sort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_order_of_mounts_replaces_no_task() {
+        let spec = |mounts: [(&str, &str); 2]| -> TaskSpec {
+            let mounts =
+                mounts.map(|(source, target)| json!({"Type": "volume", "Source": source, "Target": target}));
+            serde_json::from_value(json!({"ContainerSpec": {"Image": "i", "Mounts": mounts}})).unwrap()
+        };
+        let task = Task {
+            spec: spec([("aa", "/z"), ("zz", "/a")]).into(),
+            ..Task::default()
+        };
+        let mut service = Service {
+            spec_version: 2,
+            ..Service::default()
+        };
+        service.spec.task_template = spec([("zz", "/a"), ("aa", "/z")]);
+        assert!(!is_dirty(&service, &task, None));
+        service.spec.task_template = spec([("zz", "/z"), ("aa", "/a")]);
+        assert!(is_dirty(&service, &task, None));
+    }
 }
