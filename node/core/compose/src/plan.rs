@@ -267,6 +267,9 @@ fn carry_over(service: &Service, old: &ServiceSpec, new: &mut ServiceSpec) {
     task.force_update = old.task_template.force_update;
     let stored = old.task_template.container_spec.as_ref();
     granted_folders::list(task.container_spec.get_or_insert_default(), stored, |_| false);
+    if let Some((container, stored)) = task.container_spec.as_mut().zip(stored) {
+        crate::project_files::keep_owners(&old.name, container, stored);
+    }
     // Earlier releases asked the node to create a missing source, which it now does unasked.
     for mount in &mut task.container_spec.get_or_insert_default().mounts {
         let mut had = old

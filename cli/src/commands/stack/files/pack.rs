@@ -9,7 +9,7 @@ use shoal_cli_platform::file::attributes;
 use shoal_cli_platform::path::{canonical, from_linux, with_slashes};
 use shoal_node_core_build::Patterns;
 use shoal_node_core_compose::project_files::{
-    BYTES_MAX, ENTRIES_MAX, PackRequest, Packed, PathKind, TOP, WHITEOUT,
+    BYTES_MAX, ENTRIES_MAX, PackRequest, Packed, PathKind, TOP, WHITEOUT, is_owner_irrelevant,
 };
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -225,9 +225,14 @@ impl Packer {
                     shown()
                 ),
             };
+            let is_public = kind.is_symlink() || is_owner_irrelevant(attributes.mode, kind.is_dir());
             let item = Item {
                 kind,
-                owner: attributes.owner,
+                owner: if request.drops_owners && is_public {
+                    (0, 0)
+                } else {
+                    attributes.owner
+                },
                 mode: if kind.is_symlink() {
                     0o777
                 } else {

@@ -22,6 +22,7 @@ use shoal_node_core_host::project_files::of_mount;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use shoal_node_core_host::project_files::{BYTES_MAX, ENTRIES_MAX, TOP, WHITEOUT};
+pub(crate) use single::keep_owners;
 
 /// Ends the note on a writable folder whose ignored files stay here.
 pub(crate) const NOT_SENT: &str =
@@ -72,6 +73,14 @@ pub struct PackRequest {
     pub left_out: BTreeSet<String>,
     /// Paths in it that other mounts cover, and whether each is a file. They are packed empty.
     pub mount_points: BTreeMap<String, bool>,
+    /// Entries whose [owner is irrelevant](is_owner_irrelevant) go to root, so that the digest is the same for each user.
+    pub drops_owners: bool,
+}
+
+/// Whether the owner and the group of a read-only file or folder with this mode may do no more than anyone else.
+pub fn is_owner_irrelevant(mode: u32, is_folder: bool) -> bool {
+    let sets_id = !is_folder && mode & 0o6000 != 0;
+    (mode >> 6 | mode >> 3) & !mode & 0o5 == 0 && !sets_id
 }
 
 #[derive(Debug, Clone, Default)]

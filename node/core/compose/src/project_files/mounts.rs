@@ -318,9 +318,25 @@ impl<'a> Writer<'a> {
                 ));
             }
         }
+        let mut request = self.request(user, bind);
+        // An archive that was sent with all its owners stays while it is unchanged.
+        let with_owners = PackRequest {
+            drops_owners: false,
+            ..request.clone()
+        };
+        if let Some(deployed) = old.and_then(project_files::of_mount) {
+            let is_deployed = |request| {
+                self.files
+                    .pack(request)
+                    .is_ok_and(|it| it.digest == deployed.digest)
+            };
+            if !is_deployed(&request) && is_deployed(&with_owners) {
+                request = with_owners;
+            }
+        }
         Ok(Mount {
             kind: MountType::Image,
-            source: self.pack(user, bind, self.request(user, bind))?,
+            source: self.pack(user, bind, request)?,
             target: bind.mount.target.clone(),
             read_only: true,
             image_options: Some(ImageOptions { subpath: TOP.into() }),
@@ -338,6 +354,10 @@ impl<'a> Writer<'a> {
         PackRequest {
             source: bind.source.clone(),
             mount_points: below.collect(),
+            // That label's hash covers the digest with all owners.
+            drops_owners: user
+                .deployed
+                .is_none_or(|old| !old.labels.contains_key(shoal_api_types::labels::STACK_TAKEOVER)),
             ..PackRequest::default()
         }
     }

@@ -2,7 +2,7 @@
 
 use super::paths::shown;
 use super::places::{Bind, Place, Places};
-use super::{Files, PathKind};
+use super::{Files, PathKind, is_owner_irrelevant, takeover};
 use crate::translate::{file_object_name, is_private};
 use crate::{Cluster, Content, ContentKind, Finding, Findings, Service, Stack};
 use shoal_api_types::mount::Mount;
@@ -59,6 +59,23 @@ pub fn settle(stack: &mut Stack, files: &dyn Files, places: &Places<'_>, cluster
         true
     });
     findings
+}
+
+/// A file keeps its deployed owner where that is irrelevant, so a deploy by another user restarts nothing.
+pub(crate) fn keep_owners(service: &str, container: &mut ContainerSpec, old: &ContainerSpec) {
+    let mut old = old.clone();
+    let deployed: Vec<_> = takeover::files(&mut old).collect();
+    for (name, file) in takeover::files(container) {
+        let had = deployed
+            .iter()
+            .find(|(own, had)| *own == name && had.mode == file.mode);
+        if let Some((_, had)) = had
+            && *name == file_object_name(service, &file.name)
+            && is_owner_irrelevant(file.mode, false)
+        {
+            (file.uid, file.gid) = (had.uid.clone(), had.gid.clone());
+        }
+    }
 }
 
 /// Earlier releases did not look at the source's name. Such a config is no reason to restart a task while it is unchanged.

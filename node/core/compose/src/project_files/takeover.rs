@@ -101,7 +101,7 @@ fn use_old_form(spec: &mut ServiceSpec, old: &ServiceSpec) -> Vec<(String, Strin
     replaced
 }
 
-fn files(container: &mut ContainerSpec) -> impl Iterator<Item = (&String, &mut SecretFile)> {
+pub(super) fn files(container: &mut ContainerSpec) -> impl Iterator<Item = (&String, &mut SecretFile)> {
     let secrets = container
         .secrets
         .iter_mut()

@@ -433,3 +433,29 @@ fn a_service_behind_traefik_starts_first_from_its_next_deploy() {
         }
     }
 }
+
+#[test]
+fn another_owner_restarts_only_for_a_private_file() {
+    for (name, expected) in [("app.conf", Action::Keep), ("key.pem", Action::Restart)] {
+        let file = format!(
+            "a: {{image: i, volumes: [{{type: bind, source: /p/{name}, target: /f, read_only: true}}]}}"
+        );
+        let mut cluster = cluster();
+        deploy(&mut cluster, &file, 1);
+        let container = cluster.services[0]
+            .spec
+            .task_template
+            .container_spec
+            .as_mut()
+            .unwrap();
+        let secrets = container.secrets.iter_mut().map(|secret| &mut secret.file);
+        for file in secrets.chain(container.configs.iter_mut().map(|config| &mut config.file)) {
+            file.as_mut().unwrap().uid = "1001".into();
+        }
+        assert_eq!(
+            plan(&stack(&file), &cluster, &[], false).steps[0].action,
+            expected,
+            "{name}"
+        );
+    }
+}

@@ -24,6 +24,9 @@ pub struct Client {
     pub on_node: &'static str,
     pub other_checkout: Option<&'static str>,
     link: &'static str,
+    owner: usize,
+    /// As a release that sent all owners.
+    keeps_owners: bool,
 }
 
 impl Files for Client {
@@ -47,7 +50,9 @@ impl Files for Client {
         Ok(Packed {
             digest: format!(
                 "sha256:{:064}",
-                self.version + 100 * usize::from(request.source == self.missing)
+                self.version
+                    + 100 * usize::from(request.source == self.missing)
+                    + 1000 * self.owner * usize::from(self.keeps_owners || !request.drops_owners)
             ),
             absolute_links: self
                 .link
@@ -180,6 +185,19 @@ impl Deploy {
         self.cluster.services.clear();
         self.records = from_value(json!([{"Name": recorded, "Stack": "p", "State": "current"}])).unwrap();
     }
+}
+
+#[test]
+fn neither_another_user_nor_an_upgrade_restarts_a_reader() {
+    let (mut deploy, file) = (Deploy::new(), "db=/p/initdb:/i:ro");
+    (deploy.client.owner, deploy.client.keeps_owners) = (1, true);
+    deploy.run(file);
+    deploy.client.keeps_owners = false;
+    assert!(!deploy.run(file));
+    deploy.client.version += 1;
+    assert!(deploy.run(file));
+    deploy.client.owner = 2;
+    assert!(!deploy.run(file));
 }
 
 #[test]

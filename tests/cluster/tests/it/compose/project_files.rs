@@ -219,6 +219,9 @@ fn a_shop_travels_and_survives_a_drain(c: &Cluster, host: &Host, database: &Data
     exec(host, "shop_writer", "echo kept > /shared/file");
 
     let second = checkout(&shop, "second");
+    for name in ["sql", "sql/first.sql"] {
+        chown(second.dir.join(name), Some(1001), Some(1001)).unwrap();
+    }
     let unchanged = || {
         let text = stack(&second, DEPLOY);
         assert!(text.contains("is up to date") && !text.contains("Sent"));
