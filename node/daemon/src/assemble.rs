@@ -70,6 +70,8 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     let program = engine.shim_bin.with_file_name("shoal-proxy");
     let engine = Engine::open(engine).await.map_err(|e| anyhow!("{e}"))?;
     host_shutdown::save_data_root(config);
+    let fallback = engine.overlays.0.keep_fallback_resolver(&config.exec_root);
+    fallback.map_err(|e| anyhow!("{e}"))?;
     if let Some(node) = crate::rootless::node() {
         node.save_ids()?;
     }
@@ -260,6 +262,7 @@ async fn serve_with(
             .run_until_cancelled_owned(backups.keep_scheduling()),
     );
     systemd_notify::notify(systemd_notify::READY);
+    shoal_node_spawn::spawn(crate::watchdog::keep_alive(engine.clone()));
     let (signals, host_stops) = handle_signals(signals, loaded, &engine, &authorization, cri).await;
     systemd_notify::notify(systemd_notify::STOPPING);
     let done = CancellationToken::new();
@@ -295,9 +298,13 @@ async fn serve_with(
     Ok(())
 }
 
-/// A running agent applies the cluster's saved names at once. A locked manager has no agent.
+/// A running agent applies the cluster's saved names at once. A locked manager has no agent, and leaves its containers to the
+/// previous daemon's fallback resolver, which knows those names.
 async fn limit_wait_for_names(overlays: shoal_node_engine::OverlayNetworks) {
     tokio::time::sleep(SAVED_NAMES_TIMEOUT).await;
+    while overlays.0.has_earlier_resolver() {
+        tokio::time::sleep(SAVED_NAMES_TIMEOUT).await;
+    }
     shoal_node_spawn::spawn_blocking(move || overlays.stop_waiting_for_names());
 }
 

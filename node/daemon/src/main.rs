@@ -26,6 +26,7 @@ mod report;
 mod rootless;
 mod signals;
 mod systemd_notify;
+mod watchdog;
 
 use config::Loaded;
 use std::process::ExitCode;
@@ -38,6 +39,9 @@ fn main() -> ExitCode {
     }
     if shoal_node_standby::renewer::is_invoked() {
         return shoal_node_standby::renewer::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
+    }
+    if shoal_node_engine::fallback_resolver::is_invoked() {
+        return shoal_node_engine::fallback_resolver::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     let matches = args::command().get_matches();
     let args = rootless::detect().and_then(|()| args::read(&matches).map_err(anyhow::Error::msg));

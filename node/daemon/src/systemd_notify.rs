@@ -9,6 +9,7 @@ use std::time::Duration;
 pub const READY: &str = "READY=1";
 pub const RELOADING: &str = "RELOADING=1";
 pub const STOPPING: &str = "STOPPING=1";
+pub const ALIVE: &str = "WATCHDOG=1";
 
 pub fn notify(state: &str) {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")

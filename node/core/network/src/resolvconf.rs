@@ -1,12 +1,13 @@
 //! The `/etc/resolv.conf` of a container, made from the host's and from what its configuration says.
 
+use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
 /// Used when the host has no name server that a container could reach.
 const FALLBACK: [&str; 2] = ["8.8.8.8", "8.8.4.4"];
 
 /// What `--dns`, `--dns-search` and `--dns-option` say; each replaces what the host has.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Overrides {
     pub servers: Vec<String>,
     pub search: Vec<String>,

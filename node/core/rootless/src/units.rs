@@ -43,6 +43,8 @@ TimeoutStartSec=0
 TimeoutStopSec=120
 Restart=always
 RestartSec=2
+WatchdogSec=120
+WatchdogSignal=SIGKILL
 TasksMax=infinity
 # Containers and their shims outlive the daemon.
 KillMode=process

@@ -77,7 +77,7 @@ pub use shoal_node_drivers_network::Counters;
 pub use shoal_node_drivers_shim::{LEASE_EXPIRED, Lease};
 pub use shoal_node_networks::{
     AttachRequest, Attached, Bridge, Cluster, ClusterNetworks, DEFAULT_BRIDGE, Found, GATEWAY_BRIDGE, Grant,
-    OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, gateway_bridge_request,
+    OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, fallback_resolver, gateway_bridge_request,
 };
 pub use shoal_node_volumes::{Hold as VolumeHold, ServiceVolumes};
 pub use state::{Handle, Owner, View};

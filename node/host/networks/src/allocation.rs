@@ -29,6 +29,8 @@ pub(crate) struct Allocation {
     pub netns: Option<Arc<Netns>>,
     pub view: Option<Arc<ResolverView>>,
     pub resolver: Option<Resolver>,
+    /// The container's first process. A build step has none.
+    pub pid: Option<u32>,
 }
 
 impl NetworkTable {
@@ -317,6 +319,7 @@ impl NetworkTable {
             held
         };
         drop(held);
+        self.names_changed();
         // A container that exited while the daemon was down has no allocation.
         for endpoint in endpoints {
             self.inner.drivers.journal.release(&endpoint.endpoint_id);

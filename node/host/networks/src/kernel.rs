@@ -170,6 +170,7 @@ impl NetworkTable {
                 held.resolver = resolver;
             }
         }
+        self.names_changed();
         Ok(())
     }
 

@@ -17,6 +17,7 @@ mod default_bridge;
 mod driver;
 mod endpoint;
 mod endpoint_settings;
+pub mod fallback_resolver;
 mod forward;
 mod host_firewall;
 mod ipv6;

@@ -5,6 +5,7 @@ use crate::endpoint::Endpoint;
 use crate::request::EndpointRequest;
 use crate::table::NetworkTable;
 use parking_lot::{Mutex, RwLock};
+use serde::{Deserialize, Serialize};
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::OWN_NAME;
 use shoal_node_core_network::dns::{self, Answer, Link, OwnNames, View, Zone};
@@ -29,8 +30,8 @@ const COMPOSE_ONE_OFF: &str = "com.docker.compose.oneoff";
 pub const HOST_FILE: &str = "/etc/resolv.conf";
 
 pub(crate) struct ResolverView {
-    zones: RwLock<Zones>,
-    dns_overrides: Overrides,
+    pub zones: RwLock<Zones>,
+    pub dns_overrides: Overrides,
     rotation: Rotation,
     servers: Mutex<Option<(Instant, Vec<Server>)>>,
 }
@@ -64,9 +65,15 @@ impl Rotation {
     }
 }
 
-#[derive(Default)]
-struct Zones {
-    zones: Vec<SharedZone>,
+#[derive(Clone, Default)]
+pub(crate) struct Zones {
+    pub zones: Vec<SharedZone>,
+    pub rules: LookupRules,
+}
+
+/// The parts of a [`View`] besides its zones.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct LookupRules {
     links: Vec<Link>,
     own: Vec<OwnNames>,
     scope: Option<String>,
@@ -91,10 +98,10 @@ impl Names for ResolverView {
         let zones: Vec<&Zone> = zones.iter().map(|zone| &**zone).collect();
         let view = View {
             zones: &zones,
-            links: &seen.links,
-            own: &seen.own,
-            scope: seen.scope.as_deref(),
-            forwards: seen.forwards,
+            links: &seen.rules.links,
+            own: &seen.rules.own,
+            scope: seen.rules.scope.as_deref(),
+            forwards: seen.rules.forwards,
         };
         dns::answer(message, &view, self.rotation.next(message), over_tcp)
     }
@@ -221,14 +228,14 @@ impl NetworkTable {
         }
         let Some(seen) = seen else { return };
         zones.extend(self.host_gateway_zone());
-        *seen.zones.write() = Zones {
-            zones,
+        let rules = LookupRules {
             links,
             own,
             scope: scope(container).map(str::to_owned),
             // Custom servers may be on an internal network; they are queried from inside the container.
             forwards: endpoints.iter().any(|e| !e.internal) || !container.host.dns.is_empty(),
         };
+        *seen.zones.write() = Zones { zones, rules };
     }
 
     /// Updates the names of a renamed container.
@@ -242,6 +249,7 @@ impl NetworkTable {
             held.view.clone()
         };
         self.name(container, endpoints, seen.as_deref());
+        self.names_changed();
     }
 
     pub(crate) fn forget_names(&self, container: &str, endpoints: &[Endpoint]) {
@@ -250,6 +258,7 @@ impl NetworkTable {
                 zone.write().remove(container);
             }
         }
+        self.names_changed();
     }
 }
 

@@ -1,4 +1,5 @@
-//! Resolvers across a restart of the daemon. Queries wait in their sockets until the names that they may ask for are loaded.
+//! Resolvers across a restart of the daemon. Until the names that they may need are loaded, queries are left to the previous
+//! daemon's fallback resolver, or wait in their sockets.
 
 use crate::driver::Driver;
 use crate::endpoint::Endpoint;
@@ -47,6 +48,7 @@ impl NetworkTable {
             return;
         }
         state.loaded_names = loaded;
+        self.names_changed();
         for (id, held) in &mut state.allocations {
             if loaded.suffice_for(&held.endpoints)
                 && let Some(resolver) = &mut held.resolver

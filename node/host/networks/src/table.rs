@@ -6,6 +6,7 @@ use crate::cleanup::{self, Cleanup};
 use crate::config::Bridge;
 use crate::driver::Driver;
 use crate::endpoint::{Attach, Endpoint};
+use crate::fallback_resolver;
 use crate::forward::Forwarding;
 use crate::names::SharedZone;
 use crate::other_engines::OtherEngines;
@@ -25,7 +26,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 
 /// Network namespaces made in advance.
 const SPARES: usize = 4;
@@ -44,6 +45,7 @@ pub(crate) struct Inner {
     pub ports: Ports,
     pub prepared: PreparedNamespaces,
     pub resolvers: Resolvers,
+    pub fallback: OnceLock<fallback_resolver::Handle>,
     pub runtime: tokio::runtime::Handle,
     pub overlay: overlay::State,
     pub dir: PathBuf,
@@ -161,6 +163,7 @@ impl NetworkTable {
             drivers,
             choosing: Mutex::new(()),
             resolvers: Resolvers::start(tokio::runtime::Handle::current()).map_err(Error::internal)?,
+            fallback: OnceLock::new(),
             runtime: tokio::runtime::Handle::current(),
             state: Mutex::default(),
             converging: Mutex::new(()),

@@ -393,6 +393,27 @@ fn systemd_passes_the_socket_and_is_told() {
     assert!(!rest.contains("panicked"), "{rest}");
 }
 
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn the_watchdog_gets_reports_once_the_daemon_is_ready() {
+    let mut world = World::new();
+    let mut host = world.host();
+    let path = host.dir().join("notify");
+    let systemd = UnixDatagram::bind(&path).expect("a socket");
+    systemd
+        .set_read_timeout(Some(Duration::from_secs(20)))
+        .expect("a timeout");
+    host.vars
+        .push(("NOTIFY_SOCKET".into(), path.display().to_string()));
+    host.vars.push(("WATCHDOG_USEC".into(), "1200000".into()));
+    host.start();
+    for expected in ["READY=1", "WATCHDOG=1", "WATCHDOG=1"] {
+        let mut text = [0; 200];
+        let count = systemd.recv(&mut text).expect(expected);
+        assert_eq!(&text[..count], expected.as_bytes());
+    }
+}
+
 /// Units that are shipped name our program and the socket that clients look for.
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
@@ -405,6 +426,7 @@ fn units_are_there() {
         "Requires=shoald.socket",
         "Delegate=yes",
         "KillMode=process",
+        "WatchdogSec=120",
     ] {
         assert!(service.lines().any(|l| l == line), "{line}");
     }

@@ -323,6 +323,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-network",
             "node-drivers-network",
             "node-drivers-plugins",
+            "node-drivers-shim",
         ],
     ),
     (

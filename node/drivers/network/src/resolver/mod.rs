@@ -7,7 +7,7 @@
 //!                                    └ what nobody here knows: a task each, asks outside
 //! ```
 //! The sockets are the namespace's, the threads are the daemon's: nothing runs inside of a container. The container's
-//! shim keeps duplicates of the sockets, so queries wait in them while the daemon restarts.
+//! shim keeps duplicates of the sockets for the next daemon, and a second process may read from others.
 
 mod datagrams;
 mod forward;
@@ -72,6 +72,18 @@ impl Resolver {
         Ok(())
     }
 
+    /// Leaves further queries in the sockets.
+    pub fn stop(&mut self) {
+        if let Some((slot, streams)) = self.serving.take() {
+            self.all.datagrams.remove(slot);
+            streams.abort();
+        }
+    }
+
+    pub fn is_started(&self) -> bool {
+        self.serving.is_some()
+    }
+
     /// Returns the UDP sockets and then the TCP socket. Later releases rely on this order.
     pub fn duplicate_fds(&self) -> std::io::Result<Vec<OwnedFd>> {
         let fds = self.udp.iter().map(AsFd::as_fd).chain([self.tcp.as_fd()]);
@@ -107,6 +119,21 @@ impl Resolvers {
     /// none. Queries wait until [`Resolver::start`].
     pub fn open(&self, netns: Arc<Netns>, names: Arc<dyn Names>, stored: Vec<OwnedFd>) -> Result<Resolver> {
         let sockets = open::open(&netns, self.datagrams.lanes(), stored)?;
+        self.resolver(netns, names, sockets)
+    }
+
+    /// Uses the [`Resolver::duplicate_fds`] of another process, and changes nothing in the namespace.
+    pub fn share(&self, netns: Arc<Netns>, names: Arc<dyn Names>, fds: Vec<OwnedFd>) -> Result<Resolver> {
+        let (udp, tcp) = open::split(fds).ok_or(Error::Invalid("a resolver's sockets are missing".into()))?;
+        self.resolver(netns, names, open::Sockets::of(udp, tcp)?)
+    }
+
+    /// Waits until no query over UDP is being forwarded.
+    pub async fn finish_forwards(&self) {
+        let _all = self.forwards.acquire_many(FORWARDS_MAX as u32).await;
+    }
+
+    fn resolver(&self, netns: Arc<Netns>, names: Arc<dyn Names>, sockets: open::Sockets) -> Result<Resolver> {
         let _runtime = self.runtime.enter();
         let tcp =
             TcpListener::from_std(sockets.tcp).map_err(|e| Error::io("set up the resolver's sockets", e))?;
@@ -127,9 +154,6 @@ impl Resolvers {
 
 impl Drop for Resolver {
     fn drop(&mut self) {
-        if let Some((slot, streams)) = &self.serving {
-            self.all.datagrams.remove(*slot);
-            streams.abort();
-        }
+        self.stop();
     }
 }

@@ -24,21 +24,34 @@ pub(super) struct Sockets {
     pub ports: (u16, u16),
 }
 
-pub(super) fn open(netns: &Netns, lanes: usize, mut stored: Vec<OwnedFd>) -> Result<Sockets> {
-    netns.visit(|| {
-        let (udp, tcp): (Vec<UdpSocket>, TcpListener) = match stored.pop() {
-            Some(tcp) if !stored.is_empty() => (stored.into_iter().map(Into::into).collect(), tcp.into()),
-            _ => (datagrams(lanes)?, first("a listening socket", TcpListener::bind)?),
-        };
+impl Sockets {
+    pub fn of(udp: Vec<UdpSocket>, tcp: TcpListener) -> Result<Sockets> {
         let fail = |e: std::io::Error| Error::io("set up the resolver's sockets", e);
         tcp.set_nonblocking(true).map_err(fail)?;
         let ports = (
             udp[0].local_addr().map_err(fail)?.port(),
             tcp.local_addr().map_err(fail)?.port(),
         );
-        let mut socket = Socket::open(Family::Netfilter)?;
-        lead_to_resolver(&mut socket, ADDRESS, ports.0, ports.1)?;
         Ok(Sockets { udp, tcp, ports })
+    }
+}
+
+/// Separates the UDP sockets from the TCP socket, which is the last.
+pub(super) fn split(mut fds: Vec<OwnedFd>) -> Option<(Vec<UdpSocket>, TcpListener)> {
+    let tcp = fds.pop().filter(|_| !fds.is_empty())?;
+    Some((fds.into_iter().map(Into::into).collect(), tcp.into()))
+}
+
+pub(super) fn open(netns: &Netns, lanes: usize, stored: Vec<OwnedFd>) -> Result<Sockets> {
+    netns.visit(|| {
+        let (udp, tcp) = match split(stored) {
+            Some(stored) => stored,
+            None => (datagrams(lanes)?, first("a listening socket", TcpListener::bind)?),
+        };
+        let sockets = Sockets::of(udp, tcp)?;
+        let mut socket = Socket::open(Family::Netfilter)?;
+        lead_to_resolver(&mut socket, ADDRESS, sockets.ports.0, sockets.ports.1)?;
+        Ok(sockets)
     })
 }
 

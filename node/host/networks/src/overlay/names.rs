@@ -65,5 +65,6 @@ impl NetworkTable {
                 }
             }
         }
+        self.names_changed();
     }
 }

@@ -127,8 +127,8 @@ fn assert_nothing_runs(e: &mut Engine) {
         let mut processes = host(e).processes();
         processes.retain(|pid| {
             let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            // A rootless daemon's helpers.
-            !line.starts_with(b"shoal-holder") && !line.starts_with(b"pasta")
+            let helpers = ["shoal-resolver", "shoal-holder", "pasta"];
+            !helpers.iter().any(|name| line.starts_with(name.as_bytes()))
         });
         (processes == daemon).then_some(())
     });

@@ -5,7 +5,7 @@ use crate::state::Owner;
 use shoal_node_drivers_shim::{ECHO_FDS, Error, Shim};
 use std::os::fd::OwnedFd;
 
-/// The resolver's sockets, in which queries wait for the next daemon.
+/// The resolver's sockets, for the next daemon.
 pub(super) const RESOLVER: &str = "resolver";
 /// The namespace of the node's beacon, which shows other nodes that a task is alive here.
 const BEACON: &str = "beacon";
@@ -15,6 +15,11 @@ const TUNNEL_KEY: &str = "tunnel-key";
 impl Actor {
     /// Called when the container gets a process or a network.
     pub(super) fn store_fds(&self) {
+        if let Some(process) = &self.process {
+            self.services
+                .networks()
+                .set_process(&self.record.id, process.shim.pid());
+        }
         self.store(RESOLVER, self.services.networks().resolver_fds(&self.record.id));
         if self.record.owner() == Owner::Cluster {
             // The periodic probes log why there is none.
