@@ -79,11 +79,11 @@ impl<RT: AsyncRuntime> RocksLog<RT> {
 
 impl RocksReader {
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        let (range, from_disk, in_memory) = {
+        let (epoch, from_disk, in_memory) = {
             let tail = self.tail.lock();
             let range = tail.clamp(&range);
             let in_memory: Vec<Entry> = tail.read(range.clone()).cloned().collect();
-            (range.clone(), range.start..range.end.min(tail.first()), in_memory)
+            (tail.epoch, range.start..range.end.min(tail.first()), in_memory)
         };
         let mut entries = Vec::with_capacity(in_memory.len());
         let mut bytes = 0;
@@ -95,11 +95,28 @@ impl RocksReader {
             let key = index.to_be_bytes();
             let record = self.base.db.get_pinned_cf(table, key).map_err(io::Error::other)?;
             let Some(record) = record else {
-                // Purged between the look at the tail and here, or a hole: the caller sees what there is.
-                tracing::debug!(index, ?range, "Raft log entry is missing");
-                entries.clear();
-                bytes = 0;
-                continue;
+                // The log may have been purged or truncated since the look at the tail.
+                let tail = self.tail.lock();
+                if tail.purged.is_some_and(|purged| index <= purged.index) {
+                    entries.clear();
+                    bytes = 0;
+                    continue;
+                }
+                if tail.epoch != epoch {
+                    return Ok(entries);
+                }
+                // A log that was never purged may begin at any index.
+                let is_unpurged = tail.purged.is_none();
+                drop(tail);
+                let mut stored = self.base.db.raw_iterator_cf(table);
+                stored.seek_for_prev(key);
+                stored.status().map_err(io::Error::other)?;
+                if is_unpurged && !stored.valid() {
+                    continue;
+                }
+                let path = self.base.db.path().display();
+                let why = format!("the log in {path} is damaged: entry {index} is missing");
+                return Err(io::Error::new(io::ErrorKind::InvalidData, why));
             };
             let entry = self.base.open_entry(&key, &record)?;
             bytes += weight(&entry);

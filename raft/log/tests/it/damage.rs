@@ -1,6 +1,7 @@
 //! What is refused, and what can be read without the key: nothing.
 
-use crate::world::{entry, open, options};
+use crate::world::{C, entry, id, open, options};
+use openraft::storage::{RaftLogReader, RaftLogStorage};
 use openraft_rt_tokio::TokioRuntime;
 use shoal_raft_log::Snapshots;
 use shoal_raft_log::key::DataKey;
@@ -88,21 +89,39 @@ async fn an_unknown_format_and_a_foreign_owner_are_refused() {
     assert!(matches!(reopen(dir.path()), Error::Format { found, .. } if found == "2"));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_with_a_hole_is_refused() {
+async fn log_without_entry_3(length: u64) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open(dir.path());
-    log.append((0..5).map(|n| entry(1, n, "x")).collect())
+    log.append((0..length).map(|n| entry(1, n, "x")).collect())
         .await
         .unwrap();
     log.close().await;
-    {
-        let families = ["default", "log", "meta", "snapshot"];
-        let path = dir.path().join("raft/db");
-        let db = rocksdb::DB::open_cf(&rocksdb::Options::default(), path, families).unwrap();
-        db.delete_cf(db.cf_handle("log").unwrap(), 3u64.to_be_bytes())
-            .unwrap();
-    }
+    let families = ["default", "log", "meta", "snapshot"];
+    let path = dir.path().join("raft/db");
+    let db = rocksdb::DB::open_cf(&rocksdb::Options::default(), path, families).unwrap();
+    db.delete_cf(db.cf_handle("log").unwrap(), 3u64.to_be_bytes())
+        .unwrap();
+    dir
+}
+
+/// Opening a log checks only its last entries.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reading_across_an_early_hole_fails_until_it_is_purged() {
+    let dir = log_without_entry_3(300).await;
+    let mut log = open(dir.path());
+    let mut reader = log.log.get_log_reader().await;
+    let read = RaftLogReader::<C>::try_get_log_entries(&mut reader, 0..10).await;
+    let error = read.map(|entries| entries.len()).unwrap_err().to_string();
+    assert!(error.ends_with(" is damaged: entry 3 is missing"), "{error}");
+    log.log.purge(id(1, 3)).await.unwrap();
+    assert_eq!(log.text().await.len(), 296);
+    drop(reader);
+    log.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_with_a_hole_is_refused() {
+    let dir = log_without_entry_3(5).await;
     assert!(matches!(
         reopen(dir.path()),
         Error::Hole {
