@@ -37,7 +37,18 @@ pub fn after(state: &State) -> RaftId {
 /// The state that the whole log of a stopped manager leads to. Entries past its commit mark count too: the leader may have
 /// acknowledged them and died before it could say so.
 pub async fn salvage(config: Config) -> Result<State, StartError> {
-    offline(config, async |mut log, mut machine| {
+    replay(config, rocks::open).await
+}
+
+/// Like [`salvage`], but works on a full disk. It does not check that the log is closed and complete.
+pub async fn peek(config: Config) -> Result<State, StartError> {
+    replay(config, rocks::open_read_only).await
+}
+
+type Open = fn(rocks::Options) -> Result<rocks::Opened<TokioRuntime>, rocks::Error>;
+
+async fn replay(config: Config, open: Open) -> Result<State, StartError> {
+    offline(config, open, async |mut log, mut machine| {
         let next = |id: Option<LogId>| id.map_or(0, |id| id.index + 1);
         let end = next(log.get_log_state().await?.last_log_id);
         let mut reader = log.get_log_reader().await;
@@ -68,7 +79,7 @@ pub async fn begin(config: Config, state: State) -> Result<(), StartError> {
         node: config.node.clone(),
         addr: config.addr.clone(),
     };
-    offline(config, async move |mut log, mut machine| {
+    offline(config, rocks::open, async move |mut log, mut machine| {
         let last = Some(LogId::new(CommittedLeaderId::new(TERM), state.applied()));
         let alone = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]));
         let meta = SnapshotMeta {
@@ -84,11 +95,12 @@ pub async fn begin(config: Config, state: State) -> Result<(), StartError> {
 /// Opens a log without Raft, on a thread that may block, and closes it after `work`.
 async fn offline<T: Send + 'static>(
     config: Config,
+    open: Open,
     work: impl AsyncFnOnce(RocksLog<TokioRuntime>, Machine<TokioRuntime>) -> io::Result<T> + Send + 'static,
 ) -> Result<T, StartError> {
     let runtime = tokio::runtime::Handle::current();
     let done = shoal_node_spawn::spawn_blocking(move || {
-        let opened = rocks::open::<TokioRuntime>(config.log())?;
+        let opened = open(config.log())?;
         let machine = Machine::open(Arc::new(opened.snapshots)).map_err(StartError::Snapshot)?;
         let done = runtime.block_on(work(opened.log, machine));
         runtime.block_on(opened.closed.wait());

@@ -214,6 +214,9 @@ pub trait Executor: Send + Sync + 'static {
         deadline: Option<Duration>,
     ) -> Result<Started, TaskError>;
 
+    /// Frees space for a write that a task's start depends on, if the disk is full.
+    async fn make_room(&self) {}
+
     /// Whether the container of an ended task exists, and so do its networks.
     async fn can_restart(&self, _task: &Task) -> bool {
         false

@@ -69,11 +69,6 @@ impl SwarmError {
             _ => false,
         }
     }
-
-    /// A retry may succeed: the disk is full, or the address or port is unavailable.
-    pub fn is_temporary(&self) -> bool {
-        matches!(self, SwarmError::Listen { .. }) || self.is_disk_full()
-    }
 }
 
 impl From<SwarmError> for Error {
@@ -83,27 +78,5 @@ impl From<SwarmError> for Error {
             SwarmError::Locked => Error::unavailable(error.to_string()),
             other => Error::system(other.to_string()),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::io::ErrorKind;
-
-    #[test]
-    fn a_taken_port_and_a_full_disk_are_temporary() {
-        let listen = |kind: ErrorKind| SwarmError::Listen {
-            addr: "0.0.0.0:2377".into(),
-            source: kind.into(),
-        };
-        let file = |kind: ErrorKind| SwarmError::File {
-            path: "state.json".into(),
-            source: kind.into(),
-        };
-        assert!(listen(ErrorKind::AddrInUse).is_temporary());
-        assert!(file(ErrorKind::StorageFull).is_temporary());
-        assert!(!file(ErrorKind::PermissionDenied).is_temporary());
-        assert!(!SwarmError::Removed("node removed".into()).is_temporary());
     }
 }

@@ -16,4 +16,6 @@ pub use error::SwarmError;
 pub use shoal_node_manager::host;
 pub use shoal_raft_objects::FeatureLevel;
 pub use state_file::is_member;
-pub use swarm::{ActiveUsers, Config, MemberStatus, NodeAddress, Replica, Swarm, new_webhook_id};
+pub use swarm::{
+    ActiveUsers, Config, ManagerFailure, MemberStatus, NodeAddress, Replica, Swarm, new_webhook_id,
+};

@@ -179,6 +179,12 @@ impl Home {
         })
     }
 
+    /// Not even root has the space of [`Self::has_space`]. ext4 counts up to 16 MiB as free that no user can take.
+    pub fn is_full(&self) -> bool {
+        let free = rustix::fs::statvfs(&self.root).map(|s| s.f_bfree.saturating_mul(s.f_frsize));
+        !self.has_space() && free.is_ok_and(|free| free < 2 * FREE_BYTES_MIN)
+    }
+
     /// Removes the Raft log, after a demotion or before joining with a new Raft id.
     pub fn remove_raft(&self) -> Result<(), SwarmError> {
         remove(&self.raft())

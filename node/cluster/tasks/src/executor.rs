@@ -146,6 +146,10 @@ impl Executor for TaskRunner {
         start::start(self, task, secrets_and_configs, deadline).await
     }
 
+    async fn make_room(&self) {
+        self.engine.make_room().await;
+    }
+
     async fn can_restart(&self, task: &Task) -> bool {
         start::can_restart(self, task).await
     }

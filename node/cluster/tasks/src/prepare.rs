@@ -101,6 +101,7 @@ async fn create(runner: &TaskRunner, task: &Task, image_id: Option<String>) -> R
         image_id,
         ..CreateContainer::default()
     };
+    runner.engine.make_room().await;
     match runner.containers.create(create).await {
         Ok(_) => Ok(()),
         // Made by an earlier attempt whose answer was cut off.

@@ -21,6 +21,7 @@ pub const NODE_FLAPPING: Code = Code("node-flapping", "Keeps failing", Warning);
 pub const NODE_REMOVED: Code = Code("node-removed", "Removed", Error);
 pub const NODE_CLONED: Code = Code("node-cloned", "Clone refused", Warning);
 pub const MANAGER_UNREACHABLE: Code = Code("manager-unreachable", "Unreachable", Error);
+pub const MANAGER_STOPPED: Code = Code("manager-stopped", "Manager stopped", Error);
 pub const DISK_LOW: Code = Code("disk-low", "Disk almost full", Warning);
 pub const DISK_FAILED: Code = Code("disk-failed", "Disk failed", Error);
 pub const CERTIFICATE: Code = Code("certificate", "Certificate", Warning);

@@ -32,6 +32,11 @@ pub enum ClusterView<'a> {
     Member,
     /// The managers have removed this node, and it has not left yet.
     Removed,
+    /// This node is the only manager, and could not start as one.
+    Stopped {
+        error: &'a str,
+        is_disk_full: bool,
+    },
     Manager {
         state: &'a State,
         /// With `false` for those that the leader cannot reach.
@@ -112,6 +117,7 @@ pub fn list(input: &Input<'_>) -> ProblemList {
     if let Some((id, name, _)) = input.nodes.first().filter(|_| !input.has_leader) {
         let found = match input.cluster {
             ClusterView::Removed => nodes::removed(id, name),
+            ClusterView::Stopped { error, is_disk_full } => nodes::stopped(id, name, error, is_disk_full),
             _ => nodes::no_quorum(name),
         };
         list.problems.push(Problem {
@@ -120,7 +126,7 @@ pub fn list(input: &Input<'_>) -> ProblemList {
         });
     }
     let gap = match (&input.cluster, input.has_leader) {
-        (ClusterView::Member | ClusterView::Removed, _) => {
+        (ClusterView::Member | ClusterView::Removed | ClusterView::Stopped { .. }, _) => {
             Some("services and other nodes were not checked: no manager provided its list")
         }
         (ClusterView::Manager { .. }, false) => {

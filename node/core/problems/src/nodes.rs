@@ -6,7 +6,7 @@ use shoal_api_types::durations::human;
 use shoal_api_types::problems::Problem;
 use shoal_node_core_cluster::liveness::waiting_machine;
 use shoal_node_core_cluster::status::text;
-use shoal_raft_objects::{Availability, Node, NodeId, NodeState, NodeStatus, Now};
+use shoal_raft_objects::{Availability, ConditionKind, Node, NodeId, NodeState, NodeStatus, Now};
 use shoal_raft_store::State;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ const JOIN_TIME: Duration = Duration::from_secs(10);
 const CLONE_NOTICE: Duration = Duration::from_secs(3600);
 /// A node keeps failing while all of its stored outages are this recent.
 const FLAPPING_WINDOW: Duration = Duration::from_secs(600);
+const FREE_SPACE: &str = "free some space on that node; the manager then returns by itself";
 
 /// Whether the node has just shut down cleanly, or has just returned. Failures to reach it are then expected.
 pub(crate) fn is_rebooting(node: &Node, now: Now) -> bool {
@@ -51,9 +52,13 @@ pub(crate) fn problems(
     now: Now,
 ) -> Vec<Problem> {
     let is_unreachable = voters.iter().any(|(id, reachable)| *id == node.id && !reachable);
+    let lacks_space = is_unreachable && node.has_condition(ConditionKind::DiskFull);
     let state = match node.status.state {
         NodeState::Down => Some(down(node, now)),
         _ if is_rebooting(node, now) => None,
+        _ if lacks_space => {
+            Some(MANAGER_UNREACHABLE.because("this manager has stopped, and its disk is full"))
+        }
         _ if is_unreachable => Some(MANAGER_UNREACHABLE.because("the leader cannot reach this manager")),
         NodeState::Ready => is_silent.then(|| NODE_UNREACHABLE.because("it did not report its status")),
         _ => Some(NODE_UNREACHABLE.because("it has no session with a manager")),
@@ -61,6 +66,7 @@ pub(crate) fn problems(
     let state = state.map(|found| Problem {
         reason: Vec::from_iter([found.reason.as_str()].into_iter().chain(note)).join("; "),
         hint: match node.status.state {
+            NodeState::Ready if lacks_space => FREE_SPACE,
             _ if autolock && node.manager.is_some() => {
                 "check the host; once its daemon has started, run shoal swarm unlock on it"
             }
@@ -183,6 +189,24 @@ pub(crate) fn removed(id: &str, name: &str) -> Problem {
         ..NODE_REMOVED.because("it was removed from its cluster, and runs no tasks")
     };
     host::on_node(host::about(NODE_REMOVED.0, problem), id, name)
+}
+
+/// As the only manager itself reports it.
+pub(crate) fn stopped(id: &str, name: &str, error: &str, is_disk_full: bool) -> Problem {
+    let (cause, hint) = match is_disk_full {
+        true => ("its disk is full", FREE_SPACE),
+        false => (
+            "it could not start",
+            "remove the cause; the manager then starts by itself",
+        ),
+    };
+    let reason = format!("{cause}; stateless replicas run, but nothing is changed or replaced");
+    let problem = Problem {
+        detail: error.into(),
+        hint: hint.into(),
+        ..MANAGER_STOPPED.because(reason)
+    };
+    host::on_node(host::about(MANAGER_STOPPED.0, problem), id, name)
 }
 
 fn of_managers(problem: Problem) -> Problem {

@@ -84,6 +84,7 @@ impl Engine {
         })
         .await?;
         engine._collecting = Some(engine.images.collect_images(engine.system.settings.clone()));
+        engine.containers.actors.starter.reserve.keep_filled();
         // The previous daemon was killed, or had the option on.
         engine.stop_unless_live_restore().await;
         engine.containers.follow_networks().await;
@@ -275,6 +276,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
             images: images.clone(),
             views: views.clone(),
             events: events.clone(),
+            reserve: crate::reserve::Reserve::open(&config.data_root),
             preparer: Arc::new(preparer),
         },
         groups: groups.clone(),

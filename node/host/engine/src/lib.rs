@@ -16,7 +16,7 @@
 //!   launch/      one start: identity, mounts, files, rights, specification
 //!   images/ volumes/ logging/ networks
 //!   state/       records on disk, handles to the actors, the registry
-//!   events, home (the data root), config
+//!   events, home (the data root), reserve, config
 //! ```
 //! A module imports only modules that are listed below it; `tests/imports` refuses cycles.
 
@@ -47,6 +47,7 @@ mod networks;
 pub mod pods;
 mod processes;
 mod project_files;
+mod reserve;
 mod restrictions;
 mod rootfs;
 mod roots;

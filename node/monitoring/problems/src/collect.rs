@@ -146,7 +146,7 @@ impl ProblemService {
         nodes.insert(0, (own.id, own.name, report));
 
         let unfit_nodes = self.backups.unfit_nodes().await;
-        let replica = self.swarm.replica();
+        let (replica, failure) = (self.swarm.replica(), self.swarm.only_managers_failure());
         let backups = self
             .swarm
             .known()
@@ -165,7 +165,12 @@ impl ProblemService {
                 },
                 None if self.swarm.is_single_host() => ClusterView::SingleHost,
                 None if self.swarm.is_removed() => ClusterView::Removed,
-                None => ClusterView::Member,
+                None => failure
+                    .as_ref()
+                    .map_or(ClusterView::Member, |failure| ClusterView::Stopped {
+                        error: &failure.error,
+                        is_disk_full: failure.is_disk_full,
+                    }),
             },
             has_leader,
             nodes: &nodes,

@@ -12,7 +12,7 @@ mod writer;
 pub use failure::{Failure, Faults, Health};
 pub use latency::SyncLatency;
 pub use log::{RocksLog, RocksReader};
-pub use open::{Closed, Error, Opened, Options, open};
+pub use open::{Closed, Error, Opened, Options, open, open_read_only};
 pub use snapshot::RocksSnapshots;
 
 /// Column families. A record is bound to its one when it is sealed.

@@ -131,20 +131,44 @@ pub fn open<RT: AsyncRuntime>(options: Options) -> Result<Opened<RT>, Error> {
             key
         }
     };
-    let db = open_db(&path)?;
+    assemble(open_db(&path)?, &path, &key, options.owner, options.faults)
+}
+
+/// Opens an existing log without writing to the disk, which may be full. Every write to it fails.
+pub fn open_read_only<RT: AsyncRuntime>(log: Options) -> Result<Opened<RT>, Error> {
+    let path = log.dir.join("db");
+    let key = match log.key {
+        Some(key) => key,
+        None => DataKey::load(&DataKey::path(&log.dir))?
+            .ok_or_else(|| Error::KeyMissing { path: path.clone() })?,
+    };
+    let intact = options(DBRecoveryMode::PointInTime);
+    match DB::open_cf_descriptors_read_only(&intact, &path, families(), false) {
+        Ok(db) => assemble(db, &path, &key, log.owner, log.faults),
+        Err(source) => Err(Error::Open { path, source }),
+    }
+}
+
+fn assemble<RT: AsyncRuntime>(
+    db: DB,
+    path: &Path,
+    key: &DataKey,
+    owner: RaftId,
+    faults: Faults,
+) -> Result<Opened<RT>, Error> {
     super::exit::skip_static_destructors();
     let (closing, closed) = tokio::sync::oneshot::channel();
     let base = Base {
         db,
-        sealer: Sealer::new(&key),
-        faults: options.faults,
+        sealer: Sealer::new(key),
+        faults,
         health: Health::default(),
         writing: Mutex::default(),
         synced: AtomicU64::new(0),
         _closing: closing,
     };
-    check(&base, &path, options.owner)?;
-    let tail = read_tail(&base, &path)?;
+    check(&base, path, owner)?;
+    let tail = read_tail(&base, path)?;
     let base = Arc::new(base);
     let log = RocksLog::start(base.clone(), tail);
     Ok(Opened {

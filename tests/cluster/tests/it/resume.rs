@@ -47,10 +47,10 @@ fn a_taken_port_is_said_and_tried_again() {
         |host: &Host| host.docker_ok(&["info", "--format", "{{.Swarm.LocalNodeState}} {{.Swarm.Error}}"]);
     let said = state(&host);
     assert!(
-        said.starts_with("error cannot listen on") && said.contains("2377") && said.contains("in use"),
+        said.starts_with("active cannot listen on") && said.contains("2377") && said.contains("in use"),
         "{said}"
     );
-    assert!(host.docker_err(&["node", "ls"]).contains("not a swarm manager"));
+    assert!(host.docker_err(&["node", "ls"]).contains("cannot listen on"));
     drop(holder);
     eventually("the membership is resumed", Duration::from_secs(15), || {
         (state(&host).trim() == "active").then_some(())

@@ -172,6 +172,7 @@ impl Runner {
         self.node_fault = false;
         self.shared.reporter.retract(&task.id);
         self.say(&task, report(TaskState::Running, ""), None, None);
+        self.shared.executor.make_room().await;
         // The next daemon would neither watch nor stop a task that is saved as ended.
         let saved = self.worker.save().await;
         saved.map_err(|error| {

@@ -73,6 +73,10 @@ impl Watch {
         match membership.manager() {
             Some(manager) if is_manager => self.manager(membership, parts, manager).await,
             None if is_manager && membership.waits_for_quorum() => membership.serve_images_again(parts).await,
+            // A manager that opened its log in a few free megabytes would fail again, perhaps halfway through replacing a task.
+            None if is_manager && membership.waits_for_space() && parts.home.is_full() => {
+                membership.serve_images_again(parts).await;
+            }
             None if is_manager => {
                 let resolved = membership.waits_for_space() && parts.home.has_space();
                 if self.retry.is_due(Instant::now(), resolved) {

@@ -183,7 +183,7 @@ impl Swarm {
         // The membership counts from here on.
         membership.save(|saved| saved.raft_id = Some(raft_id)).await?;
         membership.set_manager(RunningManager::start(&membership, server, consensus, parts));
-        membership.start_agent(parts, Vec::new())?;
+        membership.start_agent(parts, Vec::new(), None)?;
         membership.follow();
         Ok(membership)
     }

@@ -181,7 +181,7 @@ impl Swarm {
         }
         membership.save(|_| {}).await?;
         let managers: Vec<ManagerPeer> = membership.saved().known_managers();
-        membership.start_agent(parts, managers)?;
+        membership.start_agent(parts, managers, None)?;
         if let Some(agent) = membership.agent() {
             let mut connected = agent.connected();
             let session = connected.wait_for(|connected| *connected);

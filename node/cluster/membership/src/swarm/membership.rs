@@ -12,7 +12,8 @@ use shoal_node_drivers_certs::{Credentials, Files};
 use shoal_node_manager::Manager;
 use shoal_node_manager::Peers;
 use shoal_node_manager::serve::{ServerState, Sighting};
-use shoal_raft_objects::{Role, Secret, SecretId};
+use shoal_raft_consensus::{Consensus, State, epoch};
+use shoal_raft_objects::{RaftId, Role, Secret, SecretId};
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::net::TcpListener;
 use tokio::sync::{broadcast, watch};
@@ -85,31 +86,54 @@ impl Membership {
         {
             tracing::warn!(%error, "could not save this host's addresses");
         }
+        let mut state = None;
+        // Serving needs no manager: whatever its error, the agent starts, and `follow` tries the manager again.
         if membership.credentials.identity().role == Role::Manager
             && let Some(id) = raft_id
+            && let Err(error) = membership.resume_manager(parts, id).await
         {
-            let listener = Server::listen(&membership.saved().listen_addr)?;
-            let server = membership.serve(listener, parts, Role::Manager);
-            match raft::open(&membership, parts, id).await {
-                Ok(consensus) => {
-                    membership.set_manager(RunningManager::start(&membership, server, consensus, parts))
-                }
-                Err(error) => {
-                    server.close().await;
-                    if !matches!(error, SwarmError::DamagedLog(_)) {
-                        return Err(error);
-                    }
-                    tracing::error!(%error, "could not start the manager");
-                    *membership.failure.lock() = Some(error);
-                }
+            tracing::error!(%error, "could not start the manager");
+            if !matches!(error, SwarmError::DamagedLog(_)) {
+                state = epoch::peek(raft::config(&membership, parts, id))
+                    .await
+                    .inspect_err(
+                        |error| tracing::warn!(%error, "could not read the secrets of this node's tasks"),
+                    )
+                    .ok();
             }
+            *membership.failure.lock() = Some(error);
         }
         if membership.manager().is_none() {
             membership.serve_images(parts).await;
         }
-        membership.start_agent(parts, managers)?;
+        membership.start_agent(parts, managers, state)?;
         membership.follow();
         Ok(membership)
+    }
+
+    async fn resume_manager(self: &Arc<Self>, parts: &Arc<Inner>, id: RaftId) -> Result<(), SwarmError> {
+        let listener = Server::listen(&self.saved().listen_addr)?;
+        let server = self.serve(listener, parts, Role::Manager);
+        let opened = raft::open(self, parts, id).await;
+        self.start_manager(parts, server, opened).await
+    }
+
+    async fn start_manager(
+        self: &Arc<Self>,
+        parts: &Arc<Inner>,
+        server: Server,
+        opened: Result<Consensus, SwarmError>,
+    ) -> Result<(), SwarmError> {
+        match opened {
+            Ok(consensus) => {
+                self.set_manager(RunningManager::start(self, server, consensus, parts));
+                Ok(())
+            }
+            Err(error) => {
+                server.close().await;
+                Err(error)
+            }
+        }
     }
 
     pub fn manager(&self) -> Option<Arc<Manager>> {
@@ -215,8 +239,14 @@ impl Membership {
         }
     }
 
-    pub fn start_agent(&self, parts: &Inner, managers: Vec<ManagerPeer>) -> Result<(), SwarmError> {
-        let state = self.manager().map(|manager| manager.ledger.state());
+    /// `stored` is the state in the log of a manager that could not start.
+    pub fn start_agent(
+        &self,
+        parts: &Inner,
+        managers: Vec<ManagerPeer>,
+        stored: Option<State>,
+    ) -> Result<(), SwarmError> {
+        let state = self.manager().map(|manager| manager.ledger.state()).or(stored);
         let config = shoal_node_agent::Config {
             executor: parts.executor.clone(),
             standby: parts.standby.clone(),
@@ -337,16 +367,7 @@ impl Membership {
             },
             None => raft::join(self, parts, &server, &remotes).await,
         };
-        match opened {
-            Ok(consensus) => {
-                self.set_manager(RunningManager::start(self, server, consensus, parts));
-                Ok(())
-            }
-            Err(error) => {
-                server.close().await;
-                Err(error)
-            }
-        }
+        self.start_manager(parts, server, opened).await
     }
 
     /// From manager to worker.

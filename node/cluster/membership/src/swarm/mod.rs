@@ -24,7 +24,7 @@ mod users;
 pub use stored::new_webhook_id;
 pub use users::ActiveUsers;
 
-pub use monitoring::{MemberStatus, NodeAddress, Replica};
+pub use monitoring::{ManagerFailure, MemberStatus, NodeAddress, Replica};
 
 use crate::SwarmError;
 use crate::error;
@@ -160,7 +160,7 @@ impl Swarm {
         }
     }
 
-    /// Retries resuming a membership after a temporary failure: its address or port was unavailable, or the disk
+    /// Retries resuming a membership whose files could not be written because the disk
     /// was full. Returns when the membership is in force, left or shut down. Meanwhile `docker info` says why it is not.
     pub async fn keep_resuming(self) {
         let fails_for_now = || {
@@ -168,7 +168,7 @@ impl Swarm {
                 .failure
                 .lock()
                 .as_ref()
-                .is_some_and(SwarmError::is_temporary)
+                .is_some_and(SwarmError::is_disk_full)
         };
         let mut pause = RESUME_PAUSE_MIN;
         while fails_for_now() {

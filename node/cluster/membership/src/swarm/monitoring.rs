@@ -37,7 +37,23 @@ pub struct Replica {
     pub voters: Vec<(NodeId, bool)>,
 }
 
+/// The reason why a manager is not running.
+pub struct ManagerFailure {
+    pub error: String,
+    pub is_disk_full: bool,
+}
+
 impl Swarm {
+    /// `None` unless this node is its cluster's only manager, and that could not start.
+    pub fn only_managers_failure(&self) -> Option<ManagerFailure> {
+        let membership = self.membership()?;
+        let error = membership.failure()?;
+        membership.other_managers().is_empty().then(|| ManagerFailure {
+            error,
+            is_disk_full: membership.waits_for_space(),
+        })
+    }
+
     /// `None` unless this node is a manager that has received the state.
     pub fn replica(&self) -> Option<Replica> {
         let manager = self.membership()?.manager()?;

@@ -66,6 +66,9 @@ impl Swarm {
         *parts.failure.lock() = failure;
         replaced?;
         resumed?;
+        if let Some(failure) = self.membership().and_then(|membership| membership.failure()) {
+            return Err(Error::system(failure));
+        }
         tracing::warn!(
             "recovered the swarm with this node as its only manager; all other nodes are now workers"
         );

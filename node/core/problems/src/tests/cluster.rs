@@ -145,10 +145,15 @@ fn a_replica_that_a_move_has_stopped_is_listed_with_the_way_out() {
 }
 
 #[test]
-fn a_removed_node_does_not_blame_the_quorum() {
+fn a_removed_node_or_stopped_manager_does_not_blame_the_quorum() {
+    let stopped = ClusterView::Stopped {
+        error: "no space left on device",
+        is_disk_full: true,
+    };
     for (cluster, expected) in [
         (ClusterView::Member, "no-quorum"),
         (ClusterView::Removed, "node-removed"),
+        (stopped, "manager-stopped"),
     ] {
         let found = list(&Input {
             cluster,

@@ -84,6 +84,11 @@ pub struct Containers {
 }
 
 impl Containers {
+    /// Releases reserved space if the disk is full, for a write that a task's start depends on.
+    pub async fn make_room(&self) {
+        self.actors.starter.reserve.make_room().await;
+    }
+
     /// The current restrictions, if this host is rootless.
     pub fn restrictions(&self) -> Option<Restrictions> {
         let at_start = self.creator.checks.confinement.host.restrictions.clone()?;

@@ -8,6 +8,7 @@ use crate::blocking::blocking;
 use crate::clock;
 use crate::error::io;
 use crate::events::Events;
+use crate::reserve::Reserve;
 use crate::state::{EXIT, Record, Run, Waiting};
 use crate::views::Views;
 use crate::volumes::VolumeTable;
@@ -24,6 +25,7 @@ pub struct Starter {
     pub images: crate::images::Store,
     pub views: Views,
     pub events: Events,
+    pub reserve: Reserve,
     pub preparer: Arc<Preparer>,
 }
 
@@ -69,6 +71,7 @@ impl Starter {
         crate::project_files::seed_volumes(&self.images, &self.volumes, record, &places).await?;
         let mapped = self.preparer.confinement.ids(record)?.is_some();
         let netns = network::netns(&self.networks, &network, mapped);
+        self.reserve.make_room().await;
         let prepared = {
             let (preparer, record) = (self.preparer.clone(), record.clone());
             let noted = noted.clone();

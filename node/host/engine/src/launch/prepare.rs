@@ -64,6 +64,7 @@ impl Preparer {
         let rootfs = self.roots.of(record)?;
         noted
             .save(dir)
+            .or_else(|_| noted.save_durably(dir))
             .map_err(io("write the state of container", &record.id))?;
         let source = Source::Layers(open_layers(&rootfs)?);
         let rights = self

@@ -13,13 +13,21 @@ use std::io::{ErrorKind, Read, copy, repeat};
 use std::process::Command;
 
 fn move_to_small_disk(host: &mut Host) -> Mounted {
+    move_to_disk(host, 128)
+}
+
+pub(super) fn move_to_disk(host: &mut Host, megabytes: u32) -> Mounted {
     host.stop();
     let (root, old) = (host.data_root(), host.dir().join("old"));
     fs::rename(&root, &old).unwrap();
+    // The reserve has the size for the larger disk.
+    let _ = fs::remove_dir_all(old.join("reserve"));
     fs::create_dir(&root).unwrap();
     run_ok(
         Command::new("mount")
-            .args(words("-t tmpfs -o size=128m,nr_inodes=4000 tmpfs"))
+            .args(words(&format!(
+                "-t tmpfs -o size={megabytes}m,nr_inodes=4000 tmpfs"
+            )))
             .arg(&root),
     );
     let disk = Mounted(root);
@@ -29,7 +37,7 @@ fn move_to_small_disk(host: &mut Host) -> Mounted {
     disk
 }
 
-fn fill(disk: &Mounted) {
+pub(super) fn fill(disk: &Mounted) {
     let directory = disk.0.join("filler");
     let mut blocks = File::options()
         .create(true)
@@ -81,6 +89,12 @@ fn a_daemon_starts_and_frees_space_on_a_full_disk() {
         ] {
             fill(&disk);
             ok(host, command);
+        }
+        if index == 0 {
+            // No manager can say whether a service needs this image, and no registry has it.
+            assert_eq!(ok(host, "images -q").lines().count(), 1);
+            fill(&disk);
+            ok(host, &format!("rmi -f {IMAGE}"));
         }
         host.kill();
         fill(&disk);

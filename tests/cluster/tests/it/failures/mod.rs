@@ -6,6 +6,7 @@ mod closed_port;
 mod conditions;
 mod data_path;
 mod full_disk;
+mod full_disk_boot;
 mod lookups;
 mod lost_replicas;
 mod node_fault;
