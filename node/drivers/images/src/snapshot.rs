@@ -48,6 +48,11 @@ impl Images {
         self.store.rootfs(checked(key)?)
     }
 
+    /// Fails with the reason if a layer below the snapshot has yet to be unpacked again.
+    pub fn check_snapshot(&self, key: &str) -> Result<()> {
+        self.store.check_snapshot(key)
+    }
+
     /// Gives a snapshot up, at once; its files are deleted in the background. Fine if there is none.
     pub async fn discard(&self, key: &str) -> Result<()> {
         let key = checked(key)?.to_owned();

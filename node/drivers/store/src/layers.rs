@@ -13,7 +13,6 @@ use shoal_node_core_image::{Digest, Error, Result};
 use crate::Store;
 use crate::files::{encode, unique};
 use crate::records::{FORMAT, LayerRecord};
-use crate::state::lower;
 use crate::unpack::{self, Applied, CacheBudget, Limits, Unlisted};
 
 /// In a layer's directory: its record, and all of it is on the disk.
@@ -22,8 +21,10 @@ pub(crate) const SYNCED: &str = "layer.json";
 pub(crate) const UNSYNCED: &str = "unsettled.json";
 
 impl Store {
+    /// Whether its files can be used.
     pub fn has_layer(&self, chain: &Digest) -> bool {
-        self.state.lock().layers.contains_key(chain)
+        let state = self.state.lock();
+        state.layers.contains_key(chain) && !state.is_deferred(chain)
     }
 
     /// The blob that a layer was unpacked from.
@@ -116,7 +117,8 @@ impl Store {
     pub(crate) fn inherit(&self, layer: &Unpacked) -> Result<()> {
         let lower = {
             let state = self.state.lock();
-            lower(&self.paths, &state.stack(layer.record.parent.as_ref()))
+            state.check_unpacked(&self.paths, layer.record.parent.as_ref())?;
+            state.lower(&self.paths, layer.record.parent.as_ref())
         };
         let diff = layer.diff();
         let done = layer.unlisted.inherit(&diff, &lower);

@@ -15,6 +15,7 @@ mod blob_reader;
 mod blobs;
 mod block;
 mod buffered;
+mod deferred;
 pub mod files;
 pub mod gc;
 mod holds;

@@ -74,7 +74,9 @@ impl Store {
         let chains = images(&store)?.into_iter().chain(held);
         store.restore(chains, lost)?;
         store.forget_broken_holds()?;
-        Ok(Arc::new(store))
+        let store = Arc::new(store);
+        store.retry_deferred();
+        Ok(store)
     }
 
     fn read_blobs(&self, state: &mut State) -> Result<()> {

@@ -48,7 +48,7 @@ impl Coming {
 
 impl Store {
     /// Unpacks what is missing of chains (bottom first) whose owners know from what. A blob that is not what it should be costs
-    /// its layer, a disk that refuses is an error: it is to be mended, not to have images forgotten.
+    /// its layer, a disk that refuses only defers it.
     pub(crate) fn restore(&self, chains: impl Iterator<Item = Vec<Recipe>>, mut lost: Lost) -> Result<()> {
         let wanted = self.wanted(chains);
         if !wanted.is_empty() {
@@ -58,7 +58,7 @@ impl Store {
             );
         }
         let cache = CacheBudget::default();
-        let (next, lost_now, failed) = (AtomicUsize::new(0), Mutex::new(&mut lost), Mutex::new(None));
+        let (next, lost_now) = (AtomicUsize::new(0), Mutex::new(&mut lost));
         let coming = Coming {
             left: Mutex::new(wanted.iter().map(|layer| layer.id.chain.clone()).collect()),
             fewer: Condvar::new(),
@@ -66,17 +66,17 @@ impl Store {
         let work = || {
             while let Some(Recipe { id, blob }) = wanted.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let before = lost_now.lock().remove(&id.chain);
-                let made = self.restore_one(id, blob, before.as_deref(), &cache, &coming);
-                coming.done(&id.chain);
-                match made {
+                let await_parent = || coming.wait_for(id.parent.as_ref());
+                match self.restore_one(id, blob, before.as_deref(), &cache, await_parent) {
                     Err(error @ Error::Corrupt(_)) => {
                         tracing::warn!("could not restore layer {}: {error}", id.chain);
                         let before = before.map(|before| (id.chain.clone(), before));
                         lost_now.lock().extend(before);
                     }
-                    Err(error) => drop(failed.lock().get_or_insert(error)),
+                    Err(error) => self.defer(id, blob, &error),
                     Ok(()) => {}
                 }
+                coming.done(&id.chain);
             }
         };
         let threads = thread::available_parallelism()
@@ -88,9 +88,6 @@ impl Store {
             }
             work();
         });
-        if let Some(error) = failed.into_inner() {
-            return Err(error);
-        }
         lost.values().try_for_each(|directory| self.trash.put(directory))
     }
 
@@ -113,16 +110,16 @@ impl Store {
     }
 
     /// One that lies there whole stays: a container may be using it.
-    fn restore_one(
+    pub(crate) fn restore_one(
         &self,
         id: &LayerId,
         blob: &Descriptor,
         before: Option<&Path>,
         cache: &CacheBudget,
-        coming: &Coming,
+        await_parent: impl FnOnce(),
     ) -> Result<()> {
         let layer = self.unpack(blob, Some(id), cache, |_| {})?;
-        coming.wait_for(id.parent.as_ref());
+        await_parent();
         self.inherit(&layer)?;
         match before {
             Some(before) if unpack::same(&before.join("diff"), &layer.diff()) => self.keep(before, &layer),

@@ -12,7 +12,6 @@ use shoal_node_core_image::{Error, Result};
 
 use crate::layers::{LayerId, Unidentified};
 use crate::records::LayerRecord;
-use crate::state::lower;
 use crate::unpack::{Applied, CacheBudget, Unlisted};
 use crate::upper::{clean, remove_mount_points};
 use crate::write_behind::write_behind;
@@ -30,7 +29,7 @@ impl Store {
         let (top, lower) = {
             let state = self.state.lock();
             let top = state.snapshots.get(key).ok_or_else(|| Error::no_snapshot(key))?;
-            (top.clone(), lower(&self.paths, &state.stack(top.as_ref())))
+            (top.clone(), state.lower(&self.paths, top.as_ref()))
         };
         let upper = self.paths.upper(key);
         let failed = |e| Error::storage("clean up", &upper, e);

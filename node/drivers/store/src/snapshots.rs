@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use shoal_node_core_image::{Digest, Error, Result};
 
 use crate::Store;
-use crate::state::lower;
 
 /// A root file system, ready to be mounted as an overlay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -35,10 +34,16 @@ impl Store {
         let state = self.state.lock();
         let top = state.snapshots.get(key).ok_or_else(|| Error::no_snapshot(key))?;
         Ok(Rootfs {
-            lower: lower(&self.paths, &state.stack(top.as_ref())),
+            lower: state.lower(&self.paths, top.as_ref()),
             upper: self.paths.upper(key),
             work: self.paths.snapshots.join(key).join("work"),
         })
+    }
+
+    /// Fails with the reason if a layer below the snapshot has yet to be unpacked again.
+    pub fn check_snapshot(&self, key: &str) -> Result<()> {
+        let state = self.state.lock();
+        state.check_unpacked(&self.paths, state.snapshots.get(key).and_then(Option::as_ref))
     }
 
     /// Gives a snapshot up, at once; its files are deleted in the background. Fine if there is none.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use shoal_node_core_image::Digest;
+use shoal_node_core_image::{Digest, Error, Result};
 
 use crate::blobs::Aside;
 use crate::holds::Hold;
@@ -38,6 +38,8 @@ pub enum LayerSync {
     Pending(Arc<()>),
     /// The disk refused it, and would tell nobody a second time. It is unpacked again at the next start.
     Refused,
+    /// It could not be unpacked again, for this reason. Its record is in the state, but its directory must not be read.
+    Deferred(String),
 }
 
 impl State {
@@ -72,6 +74,36 @@ impl State {
         self.layers.insert(layer.chain.clone(), layer);
     }
 
+    pub fn is_deferred(&self, chain: &Digest) -> bool {
+        matches!(self.unsynced_layers.get(chain), Some(LayerSync::Deferred(_)))
+    }
+
+    /// Fails if a layer of the stack has yet to be unpacked again.
+    pub fn check_unpacked(&self, paths: &Paths, top: Option<&Digest>) -> Result<()> {
+        for layer in self.stack(top).into_iter().rev() {
+            if let Some(LayerSync::Deferred(why)) = self.unsynced_layers.get(&layer.chain) {
+                let why = std::io::Error::other(format!("it is unpacked again once the disk allows: {why}"));
+                return Err(Error::storage("use layer", &paths.layer(&layer.chain), why));
+            }
+        }
+        Ok(())
+    }
+
+    /// The directories of a stack that are seen, top first. That of a deferred layer does not exist, so every read fails.
+    pub fn lower(&self, paths: &Paths, top: Option<&Digest>) -> Vec<PathBuf> {
+        let stack = self.stack(top);
+        if stack.is_empty() {
+            return vec![paths.nothing()];
+        }
+        let covering = stack.iter().position(|layer| layer.covers);
+        let seen = covering.map_or(stack.len(), |at| at + 1);
+        let directory = |layer: &&LayerRecord| match self.is_deferred(&layer.chain) {
+            true => paths.layer(&layer.chain).join("not-unpacked-yet"),
+            false => paths.diff(&layer.chain),
+        };
+        stack[..seen].iter().map(directory).collect()
+    }
+
     /// Whether all of a stack is on the disk.
     pub fn is_synced(&self, top: Option<&Digest>) -> bool {
         let synced = |layer: &&LayerRecord| !self.unsynced_layers.contains_key(&layer.chain);
@@ -97,15 +129,4 @@ impl State {
         }
         here
     }
-}
-
-/// The directories of a stack that are seen, top first.
-pub fn lower(paths: &Paths, stack: &[&LayerRecord]) -> Vec<PathBuf> {
-    if stack.is_empty() {
-        return vec![paths.nothing()];
-    }
-    let covering = stack.iter().position(|layer| layer.covers);
-    let seen = covering.map_or(stack.len(), |at| at + 1);
-    let layers = stack[..seen].iter();
-    layers.map(|layer| paths.diff(&layer.chain)).collect()
 }

@@ -40,7 +40,7 @@ impl Store {
             let state = self.state.lock();
             let made = state.unsynced_layers.iter().filter_map(|(chain, how)| match how {
                 LayerSync::Pending(made) => Some((chain.clone(), made.clone())),
-                LayerSync::Refused => None,
+                LayerSync::Refused | LayerSync::Deferred(_) => None,
             });
             made.collect::<Vec<_>>()
         };
@@ -55,9 +55,10 @@ impl Store {
         let refused = state
             .unsynced_layers
             .iter()
-            .find(|(_, how)| matches!(how, LayerSync::Refused));
+            .find(|(_, how)| !matches!(how, LayerSync::Pending(_)));
         match refused {
             Some((chain, _)) => {
+                state.check_unpacked(&self.paths, Some(chain))?;
                 let why = io::Error::other(
                     "the disk reported an error; the layer will be unpacked again at the next start",
                 );

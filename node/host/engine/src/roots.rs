@@ -49,6 +49,9 @@ impl Roots {
 
     /// A container's, for its shim.
     pub fn of(&self, record: &Record) -> Result<Rootfs> {
+        self.images
+            .check_snapshot(&record.id)
+            .map_err(crate::images::error)?;
         let rootfs = self.snapshot(&record.id)?;
         Ok(Rootfs::Overlay {
             lower: rootfs.lower,

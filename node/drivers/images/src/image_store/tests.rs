@@ -64,7 +64,7 @@ fn layer_that_the_disk_refused_is_never_marked_synced_and_stays_for_containers()
     assert!(store.state.lock().add_snapshot("c1", Some(&chain)));
     let pending = match &store.state.lock().unsynced_layers[&chain] {
         LayerSync::Pending(pending) => pending.clone(),
-        LayerSync::Refused => panic!("nobody refused it yet"),
+        LayerSync::Refused | LayerSync::Deferred(_) => panic!("nobody refused it yet"),
     };
     let refused = Err(io::Error::other("refused"));
     store.mark_synced(vec![(chain.clone(), pending)], refused);

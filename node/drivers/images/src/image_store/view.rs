@@ -10,7 +10,7 @@ use shoal_node_core_image::{ConfigFile, Digest, Reference};
 use shoal_node_drivers_store::layers::LayerId;
 use shoal_node_drivers_store::paths::Paths;
 use shoal_node_drivers_store::restore::Recipe;
-use shoal_node_drivers_store::state::{State, lower};
+use shoal_node_drivers_store::state::State;
 
 use super::indexes::IndexEntry;
 use super::records::{ImageRecord, References};
@@ -217,7 +217,7 @@ impl View<'_> {
             variant: config.variant.clone(),
             manifest: entry.record.manifest.clone(),
             indexes: self.indexes_of(id),
-            lower: lower(paths, &stack),
+            lower: self.content.lower(paths, entry.record.layers.last()),
             last_tagged: tagged.map(|tagged| tagged.at.clone()).max(),
             config: config.clone(),
             raw_config: entry.raw.clone(),

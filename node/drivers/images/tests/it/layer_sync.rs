@@ -218,22 +218,40 @@ async fn those_that_lie_there_whole_stay_and_others_are_unpacked_again() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn a_full_disk_is_an_error_and_costs_nothing() {
+async fn on_a_full_disk_only_the_lost_layer_waits() {
     let root = tempfile::tempdir().expect("dir");
     mount(&["-t", "tmpfs", "-o", "size=8m"], "none", root.path());
     let data = root.path().join("data");
     let content = vec![7; 2 << 20];
-    import(&open(&data), archive(&[file("a", &content)]), "one").await;
+    let images = open(&data);
+    import(&images, archive(&[file("a", b"synced")]), "old").await;
+    images.sync_layers().await.expect("sync");
+    import(&images, archive(&[file("a", &content)]), "one").await;
+    images
+        .prepare("c1", &images.get("one").expect("image"))
+        .await
+        .expect("prepare");
+    drop(images);
     another_boot(&data);
     let filler = root.path().join("filler");
     let filled = fs::write(&filler, vec![0; 8 << 20]);
-    let refused = Images::open(&data, RegistryConfig::default());
+    // A second start on the full disk must not lose the image either.
+    let reopened = Images::open(&data, RegistryConfig::default()).map(drop);
+    let opened = reopened.and_then(|()| Images::open(&data, RegistryConfig::default()));
+    let images = opened.inspect_err(|_| unmount(root.path())).expect("open");
+    let (old, refused) = (read_a(&images, "old"), images.check_snapshot("c1"));
+    let is_readable = images.get("one").expect("image").lower[0].exists();
     fs::remove_file(&filler).expect("room");
-    let found = read_a(&open(&data), "one");
+    let began = Instant::now();
+    while images.check_snapshot("c1").is_err() && began.elapsed() < Duration::from_secs(20) {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let found = read_a(&images, "one");
     unmount(root.path());
-    assert!(filled.is_err());
-    let refused = refused.expect_err("no room").to_string();
-    assert!(refused.contains("No space left on device"), "{refused}");
+    assert!(filled.is_err() && !is_readable);
+    assert_eq!(old, b"synced");
+    let refused = refused.expect_err("no room").to_string().to_lowercase();
+    assert!(refused.contains("no space left on device"), "{refused}");
     assert!(found == content);
 }
 
