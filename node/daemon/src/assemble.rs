@@ -334,6 +334,7 @@ fn task_runner(
     Ok(TaskRunner {
         containers: Arc::new(engine.containers.clone()),
         engine: engine.containers.clone(),
+        execs: Arc::new(engine.execs.clone()),
         files: engine.containers.task_files(),
         images: engine.images.clone(),
         system: Arc::new(engine.system.clone()),

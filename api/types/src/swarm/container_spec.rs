@@ -1,5 +1,6 @@
 //! The container of a service's tasks.
 
+use super::Hooks;
 use super::stored::{Unknown, keeps_unknown, without_nulls, without_zeros};
 use crate::container::{HealthConfig, Ulimit};
 use crate::go::{Empty, empty};
@@ -70,6 +71,8 @@ pub struct ContainerSpec {
     pub ulimits: Vec<Ulimit>,
     #[serde(skip_serializing_if = "empty")]
     pub oom_score_adj: i64,
+    #[serde(rename = "ShoalHooks", skip_serializing_if = "empty")]
+    pub hooks: Option<Hooks>,
     /// Registry credentials for the image, from `X-Registry-Auth`. Managers neither take it from a body nor show it.
     #[serde(rename = "ShoalPullAuth", skip_serializing_if = "empty")]
     pub pull_auth: Option<String>,

@@ -6,6 +6,7 @@ mod common;
 mod container_spec;
 mod drain_plan;
 mod explanation;
+mod hooks;
 mod node;
 mod orchestration;
 mod plugin_spec;
@@ -36,6 +37,7 @@ pub use container_spec::{
 };
 pub use drain_plan::{DrainOutcome, DrainPlan, DrainedReplica};
 pub use explanation::{NodeVerdict, ServiceExplanation};
+pub use hooks::{HOOKS_LABEL, Hook, Hooks};
 pub use node::{
     EngineDescription, ManagerStatus, Node, NodeAbsence, NodeCondition, NodeDescription, NodeHold,
     NodeResources, NodeSpec, NodeStatus, Platform, PluginDescription,

@@ -36,6 +36,7 @@ pub enum Kind {
     DeviceReadIops,
     DeviceWriteIops,
     Domainname,
+    Umask,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -91,6 +92,7 @@ pub const ALL: &[RunOption] = &[
     option(Kind::DeviceReadIops, "device-read-iops", Takes::List, "Limit reads per second (/dev/sda:500)"),
     option(Kind::DeviceWriteIops, "device-write-iops", Takes::List, "Limit writes per second (/dev/sda:500)"),
     option(Kind::Domainname, "domainname", Takes::One, "NIS domain name"),
+    option(Kind::Umask, "umask", Takes::One, "File mode creation mask, in octal, such as 027"),
 ];
 
 /// One value of one option.
@@ -128,6 +130,18 @@ pub fn settings(task: &TaskSpec) -> Result<Vec<Setting<'_>>, String> {
     Ok(found)
 }
 
+/// The allow-list entries that a node needs for the task.
+pub fn permissions(task: &TaskSpec) -> Result<Vec<String>, String> {
+    let mut needed: Vec<String> = settings(task)?.iter().filter_map(Setting::permission).collect();
+    let has_privileged_hook = task
+        .hooks()
+        .is_some_and(|hooks| hooks.all().any(|hook| hook.privileged));
+    if has_privileged_hook && !needed.iter().any(|entry| entry == "privileged") {
+        needed.push("privileged".into());
+    }
+    Ok(needed)
+}
+
 /// How many GPUs a task reserves.
 pub fn gpu_count(task: &TaskSpec) -> Option<u16> {
     let mut all = settings(task).ok()?.into_iter();
@@ -151,7 +165,7 @@ impl Setting<'_> {
         use Kind::*;
         let name = self.option.name;
         let subject = match (self.option.kind, self.value) {
-            (ShmSize | CpusetCpus | CpusetMems | Domainname, _)
+            (ShmSize | CpusetCpus | CpusetMems | Domainname | Umask, _)
             | (DeviceReadBps | DeviceWriteBps | DeviceReadIops | DeviceWriteIops, _)
             | (Privileged | OomKillDisable, "false")
             | (Ipc | Cgroupns, "private" | "shareable" | "none")

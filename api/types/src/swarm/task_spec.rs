@@ -48,6 +48,10 @@ impl TaskSpec {
             .as_ref()
     }
 
+    pub fn hooks(&self) -> Option<&super::Hooks> {
+        self.container_spec.as_ref()?.hooks.as_ref()
+    }
+
     pub fn set_pull_auth(&mut self, auth: Option<String>) {
         if let Some(container) = &mut self.container_spec {
             container.pull_auth = auth;

@@ -4,7 +4,7 @@ use crate::parse::on;
 use anyhow::{Result, ensure};
 use clap::ArgMatches;
 use shoal_api_types::swarm::STACK_NOTES_MAX;
-use shoal_node_core_compose::Findings;
+use shoal_node_core_compose::{Findings, merged};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -40,11 +40,15 @@ impl Notes {
             "the stack cannot be deployed, and nothing was changed:\n{}",
             lines.join("\n")
         );
+        let mut shown = Vec::new();
         for note in findings.notes.iter().filter(|_| !self.quiet) {
             self.present.borrow_mut().insert(note.digest());
             if repeats || note.recurs() || !self.earlier.contains(&note.digest()) {
-                eprintln!("note: {note}");
+                shown.push(note);
             }
+        }
+        for note in merged(shown) {
+            eprintln!("note: {note}");
         }
         Ok(())
     }

@@ -83,6 +83,7 @@ async fn stop_unhealthy(
 
 async fn stop(runner: &TaskRunner, task: &Task, options: StopContainer) -> Result<(), TaskError> {
     networks::finish_exchanges(runner.containers.as_ref(), task).await;
+    crate::hooks::pre_stop(runner, task).await;
     let name = task.name();
     let stopped = tokio::select! {
         stopped = runner.containers.stop(&name, options) => stopped,

@@ -14,6 +14,7 @@ mod end;
 mod executor;
 mod handshake;
 mod health;
+mod hooks;
 mod image;
 mod image_reports;
 mod inventory;

@@ -5,7 +5,7 @@
 
 use crate::Inventory;
 use crate::attachments::Attachments;
-use shoal_api_backend::{Containers, ListContainers, Listed, Networks, System};
+use shoal_api_backend::{Containers, Execs, ListContainers, Listed, Networks, System};
 use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::swarm::AllowList;
@@ -22,6 +22,7 @@ pub struct TaskRunner {
     pub containers: Arc<dyn Containers>,
     /// The same containers, for operations that the API does not have.
     pub engine: shoal_node_engine::Containers,
+    pub execs: Arc<dyn Execs>,
     /// Secrets and configs on their way into containers.
     pub files: TaskFiles,
     pub images: ImagesService,

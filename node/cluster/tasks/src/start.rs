@@ -94,6 +94,7 @@ pub(crate) async fn await_ready(
     if task.spec.plugin_spec.is_some() {
         return Ok(());
     }
+    crate::hooks::post_start(runner, task).await?;
     let container = runner.inspect(task).await?;
     let reachable = listening::await_reachable(runner, task, &container, report_delay);
     if !health::is_checked(&container) {

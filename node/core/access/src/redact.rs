@@ -5,7 +5,7 @@ use serde_json::Value;
 pub(crate) const HIDDEN: &str = "[hidden]";
 
 /// The phrases after which our error messages quote a hidden value, and the level that hides it.
-const QUOTATIONS: [(&str, Hide); 11] = [
+const QUOTATIONS: [(&str, Hide); 12] = [
     // The text of a network plugin, of a secret provider, and of a volume plugin on a node of an earlier release.
     ("remote: ", Hide::Options),
     ("from its provider: ", Hide::Options),
@@ -16,6 +16,7 @@ const QUOTATIONS: [(&str, Hide); 11] = [
     ("expanding env ", Hide::Values),
     ("invalid environment variable: ", Hide::Values),
     ("the last check exited with ", Hide::Values),
+    (shoal_node_core_host::task::start::HOOK_OUTPUT, Hide::Values),
     // A plugin's last line of output follows.
     ("before it listened on ", Hide::Options),
     ("exec: ", Hide::Values),

@@ -110,6 +110,16 @@ pub(crate) fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, 
         let (name, value) = variable.split_once('=').unwrap_or((&variable, "(unset)"));
         add(format!("{CONTAINER}Env.{name}"), value.into());
     }
+    let hooks = container.hooks.take().unwrap_or_default();
+    for (key, list) in [("post_start", hooks.post_start), ("pre_stop", hooks.pre_stop)] {
+        for (index, mut hook) in list.into_iter().enumerate() {
+            for variable in std::mem::take(&mut hook.env) {
+                let (name, value) = variable.split_once('=').unwrap_or((&variable, "(unset)"));
+                add(format!("{CONTAINER}{key}[{index}].Env.{name}"), value.into());
+            }
+            add(format!("{CONTAINER}{key}[{index}]"), json!(hook));
+        }
+    }
     for mut mount in std::mem::take(&mut container.mounts) {
         mount
             .volume_options

@@ -53,7 +53,7 @@ pub use handover::Handover;
 pub use names::{listed, service_name};
 pub use placement::remembered_node;
 pub use plan::{Action, Plan, Step, plan, plan_before_handover};
-pub use reader::{Finding, Findings, UNKNOWN_KEY};
+pub use reader::{Finding, Findings, UNKNOWN_KEY, merged};
 pub use shoal_node_core_cluster::status;
 pub use shoal_node_core_host::task::routed_port::STILL_SERVES;
 pub use stack::{

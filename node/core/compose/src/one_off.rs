@@ -86,6 +86,7 @@ pub fn plan(request: Request<'_>, cluster: &Cluster) -> Result<Run, String> {
             || option.is_some_and(|name| name != "publish-address")
     });
     container.hostname.clear();
+    container.hooks = None;
     container.healthcheck = Some(HealthConfig {
         test: vec!["NONE".to_owned()].into(),
         ..HealthConfig::default()

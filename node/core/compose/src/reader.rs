@@ -34,6 +34,20 @@ impl Finding {
     }
 }
 
+/// Joins the notes that have the same message into one, which lists their keys.
+pub fn merged<'a>(notes: impl IntoIterator<Item = &'a Finding>) -> Vec<Finding> {
+    let mut keys = BTreeMap::<&str, Vec<&str>>::new();
+    for note in notes {
+        let all = keys.entry(&note.message).or_default();
+        let short = note.key.strip_prefix("services.").filter(|_| !all.is_empty());
+        all.push(short.unwrap_or(&note.key));
+    }
+    let notes = keys.into_iter();
+    let mut notes = Vec::from_iter(notes.map(|(message, keys)| Finding::new(crate::listed(keys), message)));
+    notes.sort();
+    notes
+}
+
 impl Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.key, self.message)
@@ -234,7 +248,7 @@ impl<'a> Entry<'a> {
         found
     }
 
-    fn refuse_unread(&self) {
+    pub fn refuse_unread(&self) {
         let visited = |entry: &Entry<'_>| self.reader.visited.borrow().get(&entry.path).copied();
         match self.value {
             _ if visited(self) == Some(true) => {}

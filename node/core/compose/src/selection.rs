@@ -18,7 +18,13 @@ pub fn select(stack: &mut Stack, keys: Vec<String>) -> Result<(), String> {
             listed(all())
         ));
     }
-    stack.target.only = keys;
+    // A service's pre_start steps are part of it.
+    let steps = |key| {
+        let jobs = (0..).map(move |index| crate::translate::job_key(key, index));
+        jobs.take_while(|job| all().any(|known| known == job))
+    };
+    let steps: Vec<String> = keys.iter().map(String::as_str).flat_map(steps).collect();
+    stack.target.only = [keys, steps].concat();
     Ok(())
 }
 

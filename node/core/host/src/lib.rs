@@ -15,6 +15,7 @@ pub mod caps;
 pub mod cdi;
 pub mod conditions;
 pub mod cpuset;
+pub mod create_checks;
 pub mod data;
 pub mod devices;
 pub mod docker_paths;
@@ -29,6 +30,7 @@ pub mod lifecycle;
 pub mod limit_support;
 pub mod links;
 pub mod masked;
+pub mod mount_checks;
 #[cfg(test)]
 mod mutated;
 pub mod names;

@@ -9,27 +9,6 @@ use shoal_node_core_host::ocispec::resources::{DeviceLimit, DeviceLimits, Limits
 use shoal_node_core_pod::ExtraLimits;
 use std::os::unix::fs::MetadataExt;
 
-pub fn limits(r: &Resources) -> Limits {
-    Limits {
-        memory: r.memory,
-        memory_reservation: r.memory_reservation,
-        memory_swap: r.memory_swap,
-        memory_swappiness: r.memory_swappiness.filter(|v| *v >= 0),
-        oom_kill_disable: r.oom_kill_disable.unwrap_or(false),
-        nano_cpus: r.nano_cpus,
-        cpu_shares: r.cpu_shares,
-        cpu_period: r.cpu_period,
-        cpu_quota: r.cpu_quota,
-        cpu_realtime_period: r.cpu_realtime_period,
-        cpu_realtime_runtime: r.cpu_realtime_runtime,
-        cpuset_cpus: r.cpuset_cpus.clone(),
-        cpuset_mems: r.cpuset_mems.clone(),
-        pids: r.pids_limit,
-        blkio_weight: r.blkio_weight,
-        devices: DeviceLimits::default(),
-    }
-}
-
 /// Discards those limits of a build step that the host cannot enforce, and returns the warnings. A rootless host refuses them.
 pub fn discard_unsupported(host: &Host, support: &Support, step: &mut Limits) -> Result<Vec<String>> {
     let mut asked = Resources {
@@ -54,7 +33,7 @@ pub fn discard_unsupported(host: &Host, support: &Support, step: &mut Limits) ->
     let warnings = support.discard(&mut asked);
     *step = Limits {
         devices: std::mem::take(&mut step.devices),
-        ..limits(&asked)
+        ..Limits::of(&asked)
     };
     Ok(warnings)
 }
@@ -77,7 +56,7 @@ pub fn with_devices(r: &Resources) -> Result<Limits> {
             read_iops: rates(&r.blkio_device_read_iops)?,
             write_iops: rates(&r.blkio_device_write_iops)?,
         },
-        ..limits(r)
+        ..Limits::of(r)
     })
 }
 

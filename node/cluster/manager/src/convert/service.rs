@@ -128,13 +128,17 @@ pub fn task_spec(mut spec: TaskSpec) -> TaskSpec {
     spec
 }
 
-/// An update keeps the members that a newer build stored, since no request to this build can carry them.
+/// An update keeps the members that a newer build stored, since no request to this build can carry them, and the hooks
+/// that a client has dropped unknowingly.
 pub fn carry_over(old: &ServiceSpec, new: &mut ServiceSpec) {
     new.unknown.clone_from(&old.unknown);
     let (old, new) = (&old.task_template, &mut new.task_template);
     new.unknown.clone_from(&old.unknown);
     if let (Some(old), Some(new)) = (&old.container_spec, &mut new.container_spec) {
         new.unknown.clone_from(&old.unknown);
+        if new.hooks.is_none() && new.labels.contains_key(shoal_api_types::swarm::HOOKS_LABEL) {
+            new.hooks.clone_from(&old.hooks);
+        }
         // The docker CLI adds the default tag in every update, also in `service scale`.
         if new.image.strip_suffix(":latest") == Some(&old.image) {
             new.image.clone_from(&old.image);

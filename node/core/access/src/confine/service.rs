@@ -7,8 +7,8 @@ use shoal_api_types::mount::{BindOptions, Driver, Mount, MountType, TmpfsOptions
 use shoal_api_types::sizes;
 use shoal_api_types::swarm::run_options::{Kind, LABEL_PREFIX, RunOption, publish_address};
 use shoal_api_types::swarm::{
-    ConfigReference, ContainerSpec, DnsConfig, NetworkAttachmentConfig, Privileges, ResourceRequirements,
-    Resources, ServiceSpec, TaskSpec,
+    ConfigReference, ContainerSpec, DnsConfig, Hook, Hooks, NetworkAttachmentConfig, Privileges,
+    ResourceRequirements, Resources, ServiceSpec, TaskSpec,
 };
 use shoal_node_core_host::project_files;
 use std::net::IpAddr;
@@ -42,6 +42,11 @@ const SYSCTLS: [&str; 10] = [
 ];
 /// The others grant priority or locked memory, or write core dumps on the host.
 pub(crate) const ULIMITS: [&str; 5] = ["nofile", "nproc", "stack", "fsize", "cpu"];
+/// The others allow devices or setuid programs, change the mount's propagation, or choose NUMA nodes.
+#[rustfmt::skip]
+const TMPFS_OPTIONS: [&str; 11] = [
+    "exec", "noexec", "uid", "gid", "size", "nr_inodes", "nr_blocks", "noatime", "nodiratime", "relatime", "strictatime",
+];
 /// In bytes. Databases and browsers ask for less, and the files there take the node's memory.
 const SHM_SIZE_MAX: i64 = 4 << 30;
 
@@ -73,6 +78,7 @@ fn is_harmless_option(key: &str, value: &str) -> bool {
         .and_then(|name| RunOption::named(name).ok());
     match option.map(|option| option.kind) {
         Some(Kind::ShmSize) => sizes::bytes(value.trim()).is_some_and(|size| size <= SHM_SIZE_MAX),
+        Some(Kind::Umask) => true,
         Some(Kind::PublishAddress) => value
             .split(',')
             .all(|item| publish_address(item.trim()).is_some()),
@@ -181,6 +187,7 @@ impl Findings {
             capability_drop: _,
             ulimits,
             oom_score_adj,
+            hooks,
             // Managers ignore it in a request.
             pull_auth: _,
             unknown,
@@ -200,6 +207,17 @@ impl Findings {
         );
         self.add_if(*oom_score_adj < 0, "a negative OOM score adjustment");
         self.add_unless("the unknown field", unknown.keys(), |_| false);
+        for hook in hooks.iter().flat_map(Hooks::all) {
+            // A deployer chooses the container's own user too.
+            let Hook {
+                command: _,
+                env: _,
+                dir: _,
+                user: _,
+                privileged,
+            } = hook;
+            self.add_if(*privileged, "a privileged hook");
+        }
         mounts.iter().for_each(|mount| self.mount(grant, mount));
         if let Some(privileges) = privileges {
             self.privileges(privileges);
@@ -311,8 +329,8 @@ impl Findings {
         {
             self.add_unless(
                 "the tmpfs option",
-                options.iter().flatten(),
-                one_of(&["exec", "noexec"]),
+                options.iter().filter_map(|option| option.first()),
+                one_of(&TMPFS_OPTIONS),
             );
         }
     }

@@ -28,6 +28,8 @@ static FILE_REFERENCE: Shape = Fields(&[
     ("File", &Fields(&[("Name UID GID", &Text)])),
 ]);
 
+static HOOK: Shape = Fields(&[("Dir User", &Text), ("Command", &Private), ("Env", &Env)]);
+
 static CONTAINER_SPEC: Shape = Fields(&[
     (
         "Image Hostname Dir User Groups StopSignal Hosts Isolation CapabilityAdd CapabilityDrop",
@@ -42,6 +44,7 @@ static CONTAINER_SPEC: Shape = Fields(&[
     ("DNSConfig", &Fields(&[("Nameservers Search Options", &Text)])),
     ("Secrets Configs", &FILE_REFERENCE),
     ("Ulimits", &NAMED),
+    ("ShoalHooks", &Fields(&[("PostStart PreStop", &HOOK)])),
 ]);
 
 static PLUGIN_SPEC: Shape = Fields(&[

@@ -61,7 +61,8 @@ const UNTYPED: &str =
 const VALUES: &str = "Config.env Config.cmd Config.entrypoint Config.on_build HealthConfig.test HealthcheckResult.output
     ContainerInspect.path ContainerInspect.args ContainerSummary.command ProcessConfig.entrypoint ProcessConfig.arguments
     ImageConfig.env ImageConfig.cmd ImageConfig.entrypoint ImageConfig.on_build HistoryItem.created_by BuildCache.description
-    ContainerSpec.env ContainerSpec.command ContainerSpec.args PluginSpec.env SecretSpec.data ConfigSpec.data
+    ContainerSpec.env ContainerSpec.command ContainerSpec.args Hook.env Hook.command
+    PluginSpec.env SecretSpec.data ConfigSpec.data
     Info.http_proxy Info.https_proxy RegistryServiceConfig.mirrors IndexInfo.mirrors Runtime.runtime_args ExternalCa.url";
 /// Hidden from the discovery role only.
 const ERRORS: &str =

@@ -58,6 +58,9 @@ pub(crate) fn start_time(state: &State, task: &Task) -> Option<Time> {
             return None;
         }
         let grace = old.spec.container_spec.as_ref().and_then(|c| c.stop_grace_period);
+        let has_hook = old.spec.hooks().is_some_and(|hooks| !hooks.pre_stop.is_empty());
+        // Its hooks may take as long again.
+        let grace = grace.map(|nanos| nanos.saturating_mul(1 + i64::from(has_hook)));
         // A node that was down learns of the stop when it returns.
         let ordered = old.meta.changed.max(node.status.since);
         Some(at.max(ordered.after(STOP_MAX + grace.map_or(Duration::ZERO, nanos))))

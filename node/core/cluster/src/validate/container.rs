@@ -27,6 +27,9 @@ pub fn check(spec: &ContainerSpec) -> Result<(), Invalid> {
     if spec.secrets.iter().any(|secret| secret.file.is_none()) {
         return invalid("malformed secret reference, no target provided");
     }
+    if (spec.hooks.iter().flat_map(|hooks| hooks.all())).any(|hook| hook.command.is_empty()) {
+        return invalid("ContainerSpec: a hook needs a command");
+    }
     health(spec)?;
     mounts(spec)?;
     let secrets = spec

@@ -89,10 +89,16 @@ fn restart_policy(service: &Entry<'_>) -> Json {
             "on-failure" => Some(word),
             _ => None,
         });
+    // Both spell one policy, so `restart` supplies what the other leaves out.
+    let short = short.unwrap_or_default();
+    let condition = condition.or(short["Condition"].as_str());
+    let attempts = short["MaxAttempts"]
+        .as_u64()
+        .filter(|count| *count > 0 && condition == Some("on-failure"));
     json!({
         "Condition": condition,
         "Delay": policy.get("delay").nanoseconds(),
-        "MaxAttempts": policy.get("max_attempts").count(),
+        "MaxAttempts": policy.get("max_attempts").count().or(attempts),
         "Window": policy.get("window").nanoseconds(),
     })
 }

@@ -7,11 +7,14 @@ mod build;
 mod container;
 mod contents;
 mod deploy;
+mod engine_checks;
 mod guards;
+mod hooks;
 mod mounts;
 mod networks;
 mod notes;
 mod ports;
+mod pre_start;
 mod routes;
 mod run_options;
 mod service;
@@ -30,6 +33,7 @@ use shoal_node_core_cluster::validate;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use contents::{file_object_name, is_private};
+pub(crate) use pre_start::job_key;
 
 /// The size of the largest config.
 pub const FILE_BYTES_MAX: usize = 1000 << 10;
@@ -60,6 +64,8 @@ struct Project<'a> {
     root: Entry<'a>,
     sources: &'a dyn Sources,
     nodes: Vec<shoal_raft_objects::Node>,
+    /// The CPUs of the largest node, or no limit if none reports them.
+    cpus_max: u32,
     /// Services whose completion another one waits for.
     awaited: BTreeSet<&'a str>,
     /// The names that `links` give to each service.
@@ -76,10 +82,15 @@ pub fn translate(
     sources: &dyn Sources,
 ) -> (Stack, Findings) {
     let reader = Reader::default();
-    let expanded = settings::expand(&reader.root(&document.root));
+    let mut expanded = settings::expand(&reader.root(&document.root));
+    let steps = pre_start::add_jobs(&reader.root(&document.root), name, &mut expanded);
     let root = reader.root(&expanded);
     root.set_keys("name version").for_each(|entry| entry.accept());
     root.refuse_keys("models", service::NO_MODELS);
+    root.refuse_keys(
+        "jobs",
+        "move each job to services, with x-shoal.cron for a schedule, or with a profile and deploy.mode: replicated-job",
+    );
     root.refuse_keys("include", service::UNRESOLVED);
     if let Err(why) = validate::service_name(name) {
         root.get("name")
@@ -98,6 +109,7 @@ pub fn translate(
         root,
         sources,
         nodes: nodes.iter().map(scheduler_node).collect(),
+        cpus_max: cpus_max(nodes),
         awaited: service::awaited(&services),
         links: networks::links(&services),
         reserved: networks::reserved(&services),
@@ -135,7 +147,18 @@ pub fn translate(
             .get("depends_on")
             .refuse(format!("dependency cycle {cycle}: remove one dependency"));
     }
-    (stack, reader.finish(&document.root))
+    for step in &steps {
+        project.service(&step.key()).refuse_unread();
+    }
+    let mut findings = reader.finish(&document.root);
+    pre_start::locate(&steps, &mut findings);
+    (stack, findings)
+}
+
+fn cpus_max(nodes: &[Node]) -> u32 {
+    let nanos = nodes.iter().map(|node| node.description.resources.nano_cpus);
+    let cpus = u32::try_from(nanos.max().unwrap_or(0) / 1_000_000_000);
+    cpus.ok().filter(|cpus| *cpus > 0).unwrap_or(u32::MAX)
 }
 
 impl<'a> Project<'a> {

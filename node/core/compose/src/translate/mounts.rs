@@ -125,18 +125,19 @@ fn tmpfs(entry: &Entry<'_>) -> Mount {
     let text = entry.text().unwrap_or_default();
     let (target, options) = text.split_once(':').unwrap_or((text, ""));
     let mut mount = json!({"Type": "tmpfs", "Target": target});
+    let mut others = Vec::new();
     for option in options.split(',') {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
         match (name, sizes::bytes(value), u32::from_str_radix(value, 8)) {
             ("" | "rw" | "noexec" | "nosuid" | "nodev", ..) => {}
             ("ro", ..) => mount["ReadOnly"] = true.into(),
-            ("exec", ..) => mount["TmpfsOptions"]["Options"] = json!([["exec"]]),
             ("size", Some(size), _) => mount["TmpfsOptions"]["SizeBytes"] = size.into(),
             ("mode", _, Ok(mode)) => mount["TmpfsOptions"]["Mode"] = mode.into(),
-            _ => entry.refuse(format!(
-                "a task's tmpfs has no option {option}: use size, mode (1777 lets any user write), exec or ro"
-            )),
+            _ => others.push(Vec::from_iter(option.splitn(2, '='))),
         }
+    }
+    if !others.is_empty() {
+        mount["TmpfsOptions"]["Options"] = json!(others);
     }
     typed(entry, mount)
 }

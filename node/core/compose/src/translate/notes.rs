@@ -4,6 +4,7 @@ use super::Project;
 use crate::Service;
 use crate::names::listed;
 use shoal_api_types::mount::MountType;
+use shoal_node_core_host::task::traefik;
 
 pub(super) fn add(project: &Project<'_>, services: &[Service]) {
     restarts(project, services);
@@ -44,6 +45,11 @@ fn socket(project: &Project<'_>, service: &Service, all: &[Service]) {
     }
     let has_labels =
         |other: &&Service| other.key != service.key && !project.service(&other.key).value["labels"].is_null();
+    let is_beside = |other: &Service| pinned_node(other) == pinned_node(service);
+    let shares_node = pinned_node(service).is_some() && all.iter().filter(has_labels).all(is_beside);
+    if shares_node || uses_swarm_mode(service, all) {
+        return;
+    }
     let labelled = listed(all.iter().filter(has_labels).map(|other| other.key.as_str()));
     let missed = match labelled.is_empty() {
         true => String::new(),
@@ -53,4 +59,22 @@ fn socket(project: &Project<'_>, service: &Service, all: &[Service]) {
         "the Docker socket lists only the containers of its own node{missed}: use the \
          program's Swarm mode with deploy.labels, or constrain these services to one node"
     ));
+}
+
+/// The mode may be set in a file of the program. Then only the place of Traefik's labels shows it.
+fn uses_swarm_mode(proxy: &Service, all: &[Service]) -> bool {
+    let containers = proxy.spec.task_template.container_spec.iter();
+    let mut words = containers.flat_map(|own| own.command.iter().chain(&own.args).chain(&own.env));
+    words.any(|word| word.to_lowercase().contains("swarm"))
+        || (proxy.image().contains("traefik")
+            && all.iter().any(|other| traefik::has_route(&other.spec.labels)))
+}
+
+/// The constraint that names the service's only node.
+fn pinned_node(service: &Service) -> Option<String> {
+    let rules = service.spec.task_template.placement.iter();
+    let mut rules = rules
+        .flat_map(|placement| &placement.constraints)
+        .map(|rule| rule.replace(' ', ""));
+    rules.find(|rule| rule.starts_with("node.id==") || rule.starts_with("node.hostname=="))
 }

@@ -76,6 +76,9 @@ pub(super) fn translate(
             options.add(option, mode);
         }
     }
+    if let Some(mask) = service.get("umask").mode() {
+        options.add("umask", format!("{mask:03o}"));
+    }
     for key in ["privileged", "oom_kill_disable"] {
         if service.get(key).is_true() {
             options.add(&key.replace('_', "-"), true);

@@ -31,8 +31,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("external_links", "tasks cannot link to containers: attach both to an external overlay network"),
     ("mac_address", networks::NO_FIXED_ADDRESS),
     ("models", NO_MODELS),
-    ("pre_start post_start", "tasks have no hooks: use the entrypoint, or a job and depends_on"),
-    ("pre_stop", "tasks have no hooks: handle stop_signal in the entrypoint"),
+    ("mounts", "stacks do not read this key: use the long syntax of volumes"),
     ("provider", "providers run only under Compose: create the resource first and pass its address in environment"),
     ("storage_opt", "tasks have no storage options: use a volume, or a tmpfs with a size"),
     ("use_api_socket", "would copy this client's logins to the nodes: bind /var/run/docker.sock in volumes"),
@@ -68,6 +67,7 @@ pub(super) fn translate(
     super::ports::translate(project, entry, &mut spec, &mut options);
     networks::add_labels(project, entry, &mut spec, &mut container);
     options.add_to(&mut container.labels);
+    super::hooks::translate(entry, &mut container);
     contents::attach_declared(project, entry, &mut container);
     mounts::translate(project, entry, &spec, &mut container, shipped);
     let logging = entry.get("logging");
@@ -83,6 +83,7 @@ pub(super) fn translate(
     defaults::complete(&mut spec);
     check(entry, &spec);
     super::guards::check(project, entry, &spec);
+    super::engine_checks::apply(project, entry, &spec);
     Service {
         key: key.into(),
         spec,

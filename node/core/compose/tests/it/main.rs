@@ -4,6 +4,7 @@ mod differences;
 mod exposure;
 mod first_run;
 mod history;
+mod hooks;
 mod inputs;
 mod name_clashes;
 mod namesake;

@@ -31,6 +31,95 @@ fn refusals_name_service_key_and_remedy() {
 }
 
 #[test]
+fn values_that_no_task_could_start_with_are_refused() {
+    let long = format!("environment: {{BIG: {}}}", "x".repeat(200_000));
+    let mut nodes = cluster().nodes;
+    nodes[0].description.resources.nano_cpus = 2_000_000_000;
+    nodes[1].description.resources.nano_cpus = 8_000_000_000;
+    let refusals = |keys: &str| {
+        let document = Document::parse(&format!("{{name: p, services: {{web: {{image: i, {keys}}}}}}}"));
+        text(&translate(&document.unwrap(), "p", &nodes, &Client).1.refusals)
+    };
+    for (keys, key, cause) in [
+        ("cpus: 500", "cpus", "only 8 CPUs"),
+        ("mem_limit: 5m", "mem_limit", "6MB"),
+        (&long, "environment.BIG", "128 KiB"),
+        (r#"environment: {A: "hunter2\0"}"#, "environment.A", "null byte"),
+        (
+            r#"pre_stop: [{command: ["\0"]}]"#,
+            "pre_stop[0].command[0]",
+            "null byte",
+        ),
+        ("ulimits: {nofile: {soft: 9, hard: 1}}", "ulimits", "9 > 1"),
+        ("stop_signal: SIGNOPE", "stop_signal", "invalid signal"),
+        ("working_dir: app", "working_dir", "absolute"),
+        ("cap_add: [nope]", "cap_add", "NOPE"),
+        ("dns: [name]", "dns", "nameserver"),
+        ("sysctls: {vm.max_map_count: 1}", "sysctls", "namespace"),
+        ("tmpfs: ['/t:colour=red']", "tmpfs", "colour"),
+        (
+            "volumes: [{type: tmpfs, target: /}]",
+            "volumes[0]",
+            "can't be '/'",
+        ),
+    ] {
+        let found = refusals(keys);
+        let is_named = found.starts_with(&format!("services.web.{key}: ")) && found.contains(cause);
+        assert!(is_named && !found.contains("hunter2"), "{key}: {found:.300}");
+    }
+    assert_eq!(refusals("cpus: 8"), "");
+}
+
+#[test]
+fn a_tmpfs_keeps_its_options_and_a_service_its_umask() {
+    let stack = stack("a: {image: i, umask: 23, tmpfs: ['/run:uid=1000,gid=1000,size=1k,exec']}");
+    let container = json!(stack.services[0].spec.task_template.container_spec);
+    assert_eq!(
+        container["Mounts"][0]["TmpfsOptions"],
+        json!({"SizeBytes": 1024, "Options": [["uid", "1000"], ["gid", "1000"], ["exec"]]})
+    );
+    assert_eq!(container["Labels"]["shoal.run.umask"], "027");
+}
+
+#[test]
+fn restart_supplies_what_the_restart_policy_leaves_out() {
+    for (restart, policy, condition, attempts) in [
+        ("'no'", "delay: 1s", "none", 0),
+        ("on-failure", "max_attempts: 2", "on-failure", 2),
+        ("'on-failure:3'", "delay: 1s", "on-failure", 3),
+        ("'on-failure:3'", "condition: any", "any", 0),
+    ] {
+        let keys = format!("restart: {restart}, deploy: {{restart_policy: {{{policy}}}}}");
+        let mut stack = stack(&format!("a: {{image: i, {keys}}}"));
+        let found = stack
+            .services
+            .remove(0)
+            .spec
+            .task_template
+            .restart_policy
+            .unwrap();
+        assert_eq!(
+            (found.condition.as_str(), found.max_attempts.unwrap_or(0)),
+            (condition, attempts),
+            "{keys}"
+        );
+    }
+}
+
+#[test]
+fn keys_of_newer_compose_releases_name_their_alternative() {
+    let refusals = text(
+        &translated("a: {image: i, mounts: []}}, jobs: {b: {image: i}")
+            .1
+            .refusals,
+    );
+    assert!(
+        refusals.contains("x-shoal.cron") && refusals.contains("long syntax of volumes"),
+        "{refusals}"
+    );
+}
+
+#[test]
 fn an_awaited_service_is_a_job_and_comes_first() {
     let stack = stack(
         "a: {image: i, depends_on: {z: {condition: service_completed_successfully}, absent: {required: false}}}, z: {image: i}",
@@ -125,4 +214,43 @@ fn a_build_needs_a_session_only_for_keys_that_take_effect() {
             "{keys}"
         );
     }
+}
+
+#[test]
+fn the_socket_note_is_omitted_where_the_file_follows_it() {
+    let pinned = "deploy: {placement: {constraints: ['node.hostname == a']}}";
+    for (proxy, web, is_noted) in [
+        (
+            "command: [--providers.docker]",
+            "labels: {traefik.enable: 'true'}",
+            true,
+        ),
+        ("command: [--providers.swarm.network=proxy]", "init: true", false),
+        ("init: true", "deploy: {labels: {traefik.enable: 'true'}}", false),
+        (pinned, "labels: {traefik.enable: 'true'}", true),
+        (
+            pinned,
+            &format!("labels: {{traefik.enable: 'true'}}, {pinned}"),
+            false,
+        ),
+    ] {
+        let socket = "volumes: [{type: bind, source: /var/run/docker.sock, target: /s}]";
+        let file = format!("proxy: {{image: traefik, {socket}, {proxy}}}, web: {{image: i, {web}}}");
+        let notes = text(&translated(&file).1.notes);
+        assert_eq!(notes.contains("Swarm mode"), is_noted, "{proxy}; {web}");
+    }
+}
+
+#[test]
+fn one_cause_gets_one_note() {
+    let service = |key| format!("{key}: {{image: i, restart: always, attach: false}}");
+    let notes = translated(&["a", "b", "c"].map(service).join(", ")).1.notes;
+    assert_eq!(
+        Vec::from_iter(
+            shoal_node_core_compose::merged(&notes)
+                .iter()
+                .map(ToString::to_string)
+        ),
+        ["services.a.attach, b.attach, c.attach: has no effect: it is for `docker compose up`"]
+    );
 }

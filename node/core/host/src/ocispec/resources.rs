@@ -3,6 +3,7 @@
 use oci_spec::runtime::{LinuxBlockIo, LinuxBlockIoBuilder, LinuxThrottleDevice, LinuxThrottleDeviceBuilder};
 use oci_spec::runtime::{LinuxCpuBuilder, LinuxMemoryBuilder, LinuxPidsBuilder, LinuxWeightDeviceBuilder};
 use oci_spec::runtime::{LinuxResources, LinuxResourcesBuilder};
+use shoal_api_types::container::Resources;
 
 /// Docker's fields; 0 and "" mean "not asked for".
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,6 +27,30 @@ pub struct Limits {
     pub blkio_weight: u16,
     /// Of single block devices, which were looked up.
     pub devices: DeviceLimits,
+}
+
+impl Limits {
+    /// Without the limits of single devices, which the host has to look up.
+    pub fn of(r: &Resources) -> Limits {
+        Limits {
+            memory: r.memory,
+            memory_reservation: r.memory_reservation,
+            memory_swap: r.memory_swap,
+            memory_swappiness: r.memory_swappiness.filter(|v| *v >= 0),
+            oom_kill_disable: r.oom_kill_disable.unwrap_or(false),
+            nano_cpus: r.nano_cpus,
+            cpu_shares: r.cpu_shares,
+            cpu_period: r.cpu_period,
+            cpu_quota: r.cpu_quota,
+            cpu_realtime_period: r.cpu_realtime_period,
+            cpu_realtime_runtime: r.cpu_realtime_runtime,
+            cpuset_cpus: r.cpuset_cpus.clone(),
+            cpuset_mems: r.cpuset_mems.clone(),
+            pids: r.pids_limit,
+            blkio_weight: r.blkio_weight,
+            devices: DeviceLimits::default(),
+        }
+    }
 }
 
 /// Limits of single block devices.

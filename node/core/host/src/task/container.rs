@@ -49,6 +49,11 @@ pub fn request(task: &Task, networks: &TaskNetworks, hostname: &str) -> Result<C
 
 /// Makes the request for an example task of the service, and returns only its error.
 pub fn check(service: &ServiceSpec) -> Result<(), String> {
+    example_request(service).map(drop)
+}
+
+/// The request for a task of the service, without its endpoints.
+pub fn example_request(service: &ServiceSpec) -> Result<CreateRequest, String> {
     let id = "0".repeat(25);
     let task = Task {
         id: id.as_str().into(),
@@ -63,7 +68,9 @@ pub fn check(service: &ServiceSpec) -> Result<(), String> {
         ports: service.endpoint_spec.clone().unwrap_or_default().ports,
         ..Task::default()
     };
-    without_networks(&task, &Context::of(&task, &id)?).map(drop)
+    let mut request = without_networks(&task, &Context::of(&task, &id)?)?;
+    request.host_config.network_mode = network_mode(&task, &TaskNetworks::default()).unwrap_or_default();
+    Ok(request)
 }
 
 /// The options that a task has on any node, with templates unexpanded. Invalid ones are left to [`request`] to report.

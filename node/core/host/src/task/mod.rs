@@ -23,7 +23,8 @@ pub mod volumes;
 
 pub(crate) use container::requested_host_config;
 pub use container::{
-    OWN_NETWORKS, TASK_ID, TaskNetworks, check, exposed_ports, grace_seconds, image_name, request,
+    OWN_NETWORKS, TASK_ID, TaskNetworks, check, example_request, exposed_ports, grace_seconds, image_name,
+    request,
 };
 pub use files::{TaskFile, files};
 pub use template::volume_name;

@@ -5,7 +5,9 @@ use shoal_api_types::container::{
     CreateRequest, DeviceMapping, DeviceRequest, PortBinding, PortMap, ThrottleDevice,
 };
 use shoal_api_types::swarm::AllowList;
-use shoal_api_types::swarm::run_options::{GPU_RESOURCE, Kind, Setting, publish_address, settings};
+use shoal_api_types::swarm::run_options::{
+    GPU_RESOURCE, Kind, Setting, permissions, publish_address, settings,
+};
 use shoal_raft_objects::Task;
 use shoal_raft_objects::node::GenericResource;
 use std::fmt::Display;
@@ -17,10 +19,8 @@ mod tests;
 
 /// The node decides last: the scheduler may have seen an earlier list, or be of a build that reads none.
 pub fn admit(task: &Task, allowed: &AllowList) -> Result<(), String> {
-    let settings = settings(&task.spec)?;
-    match settings
+    match permissions(&task.spec)?
         .iter()
-        .filter_map(Setting::permission)
         .find(|needed| !allowed.grants(needed))
     {
         Some(missing) => Err(format!(
@@ -93,6 +93,10 @@ fn set(kind: Kind, value: &str, task: &Task, request: &mut CreateRequest) -> Res
         Kind::DeviceReadIops => limits.blkio_device_read_iops.push(throttle(value, count)?),
         Kind::DeviceWriteIops => limits.blkio_device_write_iops.push(throttle(value, count)?),
         Kind::Domainname => request.config.domainname = value.into(),
+        Kind::Umask => {
+            let mask = u32::from_str_radix(value, 8).ok().filter(|mask| *mask <= 0o777);
+            host.umask = Some(mask.ok_or("it should be an octal number up to 777")?);
+        }
     }
     Ok(())
 }

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// The start period of the service's health check is added.
 pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(10 * 60);
+/// Separates the error of a hook from its output, which only those may read who see the hook's command.
+pub const HOOK_OUTPUT: &str = "; the hook's output: ";
 /// Docker's text in the `Status.Err` of a task.
 pub const UNHEALTHY: &str = "dockerexec: unhealthy container";
 /// Begins the error of a task that was stopped at its progress deadline.

@@ -2,7 +2,6 @@
 
 use super::validate::Checks;
 use crate::error::{Result, invalid};
-use crate::limits::limits;
 use crate::state::View;
 use shoal_api_types::container::Resources;
 use shoal_node_core_host::cpuset;
@@ -24,7 +23,7 @@ impl Checks {
         }
         let checked = Limits {
             memory_swap: if support.memory { swap } else { asked.memory_swap },
-            ..limits(asked)
+            ..Limits::of(asked)
         };
         resources::check(&checked, host.cpus, update).map_err(invalid)?;
         if asked.oom_kill_disable == Some(true) && asked.memory == 0 {

@@ -27,7 +27,6 @@ mod limits;
 mod list;
 mod logs;
 mod modes;
-mod mount_checks;
 mod mounts;
 mod pause;
 mod prune;

@@ -2,7 +2,6 @@
 //! made here, and filled from the image where they are empty.
 
 use super::create::Creator;
-use super::mount_checks::{bad, check, typed_tmpfs};
 use crate::error::{Result, invalid};
 use crate::ids;
 use crate::roots::Roots;
@@ -13,6 +12,7 @@ use shoal_api_types::container::{Config, HostConfig};
 use shoal_api_types::mount::{Mount, MountPoint, MountType};
 use shoal_node_core_host::binds::{self, Bind};
 use shoal_node_core_host::docker_paths::Source;
+use shoal_node_core_host::mount_checks::{bad, check, typed_tmpfs};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -87,11 +87,11 @@ fn check_bind_source(mount: &Mount, roots: &Roots) -> Result<()> {
         .as_ref()
         .is_some_and(|options| options.create_mountpoint);
     match path.try_exists() {
-        Err(e) => Err(bad(mount, format!("stat {source}: {e}"))),
-        Ok(false) if !is_created => Err(bad(
+        Err(e) => Err(invalid(bad(mount, format!("stat {source}: {e}")))),
+        Ok(false) if !is_created => Err(invalid(bad(
             mount,
             format!("bind source path does not exist: {source}{hint}"),
-        )),
+        ))),
         Ok(_) => Ok(()),
     }
 }
@@ -119,7 +119,7 @@ impl Resolver<'_> {
             return Err(duplicate(&bind.destination));
         }
         for mount in host.mounts.iter() {
-            check(mount)?;
+            check(mount).map_err(invalid)?;
             if mount.kind == MountType::Bind {
                 check_bind_source(mount, &self.creator.roots)?;
             }
@@ -346,7 +346,7 @@ impl Resolver<'_> {
             MountType::Image => self.image(mount, destination),
             _ => {
                 self.claim(&destination)?;
-                let tmpfs = typed_tmpfs(mount);
+                let tmpfs = typed_tmpfs(mount).map_err(invalid)?;
                 self.out.mounts.push(MountRecord {
                     point: MountPoint {
                         kind: MountType::Tmpfs,

@@ -8,7 +8,7 @@ use crate::runtimes;
 use shoal_api_types::container::{Config, HostConfig};
 use shoal_api_types::go::parse_bool;
 use shoal_node_core_host::lifecycle::Policy;
-use shoal_node_core_host::{binds, caps, devices, ports, restrictions, signals};
+use shoal_node_core_host::{binds, caps, create_checks as checks, devices, ports, restrictions};
 use std::sync::Arc;
 
 /// What this host can do, and what the daemon's settings say of containers that do not ask.
@@ -25,27 +25,18 @@ impl Checks {
     /// Checks both halves; answers warnings for the user.
     pub fn check(&self, config: &Config, host: &mut HostConfig) -> Result<Vec<String>> {
         let mut warnings = Vec::new();
-        if !config.working_dir.is_empty() && !config.working_dir.starts_with('/') {
-            return Err(invalid(format!(
-                "the working directory '{}' is invalid, it needs to be an absolute path",
-                config.working_dir
-            )));
-        }
+        checks::working_dir(config).map_err(invalid)?;
         for entry in config.env.iter() {
             if entry.is_empty() || entry.starts_with('=') || entry.contains('\0') {
                 return Err(invalid(format!("invalid environment variable: {entry}")));
             }
         }
-        if !config.stop_signal.is_empty() && signals::number(&config.stop_signal).is_none() {
-            return Err(invalid(format!("invalid signal: {}", config.stop_signal)));
-        }
+        checks::stop_signal(config).map_err(invalid)?;
         health(config)?;
         for port in config.exposed_ports.keys() {
             ports::parse_exposed(port).map_err(invalid)?;
         }
-        for host_entry in host.extra_hosts.iter() {
-            extra_host(host_entry)?;
-        }
+        checks::extra_hosts(host).map_err(invalid)?;
         published(host)?;
         let policy = Policy::parse(&host.restart_policy.name, host.restart_policy.maximum_retry_count)
             .map_err(invalid)?;
@@ -99,16 +90,7 @@ impl Checks {
                 "invalid Annotations: the empty string is not permitted as an annotation key",
             ));
         }
-        for server in host.dns.iter() {
-            let address = server
-                .split_once('%')
-                .map_or(server.as_str(), |(address, _zone)| address);
-            if address.parse::<std::net::IpAddr>().is_err() {
-                return Err(invalid(format!(
-                    "bad nameserver address {server}: unable to parse IP"
-                )));
-            }
-        }
+        checks::dns(host).map_err(invalid)?;
         for link in host.links.iter() {
             match link.split(':').count() {
                 _ if link.is_empty() => return Err(invalid("empty string specified for links")),
@@ -129,12 +111,7 @@ impl Checks {
                 "invalid umask 0{umask:o}: the range is 0 to 0777"
             )));
         }
-        if !(-1000..=1000).contains(&host.oom_score_adj) {
-            return Err(invalid(format!(
-                "Invalid value {}, range for oom score adj is [-1000, 1000]",
-                host.oom_score_adj
-            )));
-        }
+        checks::oom_score(host).map_err(invalid)?;
         let lowest = self.confinement.host.oom_score_adj_min;
         if host.oom_score_adj < lowest {
             warnings.push(format!(
@@ -142,17 +119,10 @@ impl Checks {
             ));
         }
         self.groups.slice(&host.resources.cgroup_parent)?;
-        for limit in host.resources.ulimits.iter() {
-            if limit.hard >= 0 && (limit.soft > limit.hard || limit.soft < 0) {
-                return Err(invalid(format!(
-                    "ulimit soft limit must be less than or equal to hard limit: {} > {}",
-                    limit.soft, limit.hard
-                )));
-            }
-        }
+        checks::ulimits(host).map_err(invalid)?;
         security(host)?;
         super::modes::check(config, host, self.confinement.subids.remaps())?;
-        sysctls(host)?;
+        checks::sysctls(host).map_err(invalid)?;
         self.log(host)?;
         runtimes::find(&self.settings.get(), &host.runtime)?;
         if host.network_mode == "host" && !host.port_bindings.is_empty() {
@@ -203,19 +173,6 @@ fn published(host: &HostConfig) -> Result<()> {
     Ok(())
 }
 
-fn extra_host(entry: &str) -> Result<()> {
-    let bad = || invalid(format!("bad format for add-host: {entry:?}"));
-    let (name, address) = entry.split_once(['=', ':']).ok_or_else(bad)?;
-    let bare = address.trim_start_matches('[').trim_end_matches(']');
-    if name.is_empty() {
-        return Err(bad());
-    }
-    if bare != "host-gateway" && bare.parse::<std::net::IpAddr>().is_err() {
-        return Err(invalid(format!("invalid IP address in add-host: {address:?}")));
-    }
-    Ok(())
-}
-
 fn security(host: &HostConfig) -> Result<()> {
     // On or off; by themselves they mean on.
     const SWITCHES: [&str; 2] = ["no-new-privileges", "writable-cgroups"];
@@ -233,43 +190,6 @@ fn security(host: &HostConfig) -> Result<()> {
         if !good {
             let number = if value.is_some() { 2 } else { 1 };
             return Err(invalid(format!("invalid --security-opt {number}: {option:?}")));
-        }
-    }
-    Ok(())
-}
-
-fn sysctls(host: &HostConfig) -> Result<()> {
-    const IPC: [&str; 8] = [
-        "kernel.msgmax",
-        "kernel.msgmnb",
-        "kernel.msgmni",
-        "kernel.sem",
-        "kernel.shmall",
-        "kernel.shmmax",
-        "kernel.shmmni",
-        "kernel.shm_rmid_forced",
-    ];
-    for given in host.sysctls.keys() {
-        // As in sysctl.conf, the name may be a path.
-        let key = &given.replace('/', ".");
-        let of_ipc = IPC.contains(&key.as_str()) || key.starts_with("fs.mqueue.");
-        let of_network = key.starts_with("net.");
-        let of_uts = matches!(key.as_str(), "kernel.domainname" | "kernel.hostname");
-        if of_network && host.network_mode == "host" {
-            return Err(invalid(format!(
-                "sysctl '{key}' is not allowed in the host network namespace"
-            )));
-        }
-        if of_ipc && host.ipc_mode == "host" {
-            return Err(invalid(format!(
-                "sysctl '{key}' is not allowed in the host ipc namespace"
-            )));
-        }
-        // Everything else belongs to the whole host.
-        if !(of_ipc || of_network || of_uts) || key.contains("..") {
-            return Err(invalid(format!(
-                "sysctl {key:?} is not in a separate kernel namespace"
-            )));
         }
     }
     Ok(())

@@ -13,6 +13,7 @@ mod grants;
 mod group_move;
 mod guard;
 mod history;
+mod hooks;
 mod https;
 mod migrations;
 mod names;

@@ -2,18 +2,18 @@
 
 use super::{Filter, Load, on_nodes};
 use shoal_raft_objects::service::AllowList;
-use shoal_raft_objects::service::run_options::{self, Setting};
+use shoal_raft_objects::service::run_options;
 use shoal_raft_objects::{FeatureLevel, Node, Task};
 
 /// The allow-list entries that the task needs. `None`: it has an option that this build does not know.
 struct Permissions(Option<Vec<String>>);
 
 pub fn filter(task: &Task) -> Option<Box<dyn Filter>> {
-    let needed = match run_options::settings(&task.spec) {
-        Ok(settings) if settings.is_empty() => return None,
-        Ok(settings) => Some(settings.iter().filter_map(Setting::permission).collect()),
-        Err(_) => None,
-    };
+    let needed = run_options::permissions(&task.spec).ok();
+    let has_no_option = run_options::settings(&task.spec).is_ok_and(|all| all.is_empty());
+    if has_no_option && needed.as_ref().is_some_and(Vec::is_empty) {
+        return None;
+    }
     Some(Box::new(Permissions(needed)))
 }
 
@@ -51,6 +51,21 @@ impl Permissions {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_privileged_hook_needs_the_nodes_permission() {
+        let mut node = Node::default();
+        node.description.set_feature_level(FeatureLevel::V1);
+        for privileged in [false, true] {
+            let hooks = json!({"PreStop": [{"Command": ["a"], "Privileged": privileged}]});
+            let task = json!({"spec": {"ContainerSpec": {"ShoalHooks": hooks}}});
+            let filter = filter(&serde_json::from_value(task).unwrap());
+            assert_eq!(
+                filter.is_some_and(|it| !it.admits(&node, &Load::default())),
+                privileged
+            );
+        }
+    }
 
     #[test]
     fn a_node_must_know_and_allow_the_option() {

@@ -1,18 +1,14 @@
 //! What Docker refuses of a `--mount`, and the options that a tmpfs gets from one.
 
-use crate::error::{Error, Result, invalid};
+use crate::binds;
 use shoal_api_types::mount::{Mount, MountType};
-use shoal_node_core_host::binds;
 
-pub fn bad(mount: &Mount, why: impl std::fmt::Display) -> Error {
-    invalid(format!(
-        "invalid mount config for type {:?}: {why}",
-        mount.kind.as_str()
-    ))
+pub fn bad(mount: &Mount, why: impl std::fmt::Display) -> String {
+    format!("invalid mount config for type {:?}: {why}", mount.kind.as_str())
 }
 
 /// In Docker's words and its order.
-pub fn check(mount: &Mount) -> Result<()> {
+pub fn check(mount: &Mount) -> Result<(), String> {
     let kind = &mount.kind;
     let extra = |field: &str| bad(mount, format!("field {field} must not be specified"));
     for (there, field, of) in [
@@ -21,10 +17,10 @@ pub fn check(mount: &Mount) -> Result<()> {
         (mount.tmpfs_options.is_some(), "TmpfsOptions", MountType::Tmpfs),
     ] {
         if there && *kind != of && !matches!(kind, MountType::Unset | MountType::Other(_)) {
-            return Err(invalid(format!(
+            return Err(format!(
                 "{field} must not be specified on mount type {:?}",
                 kind.as_str()
-            )));
+            ));
         }
     }
     if mount.target.is_empty() {
@@ -77,7 +73,7 @@ pub fn check(mount: &Mount) -> Result<()> {
             let options = mount.tmpfs_options.iter().flat_map(|o| o.options.iter());
             for option in options {
                 match option.as_slice() {
-                    [word] if matches!(word.as_str(), "exec" | "noexec") => {}
+                    [_] | [_, _] if is_tmpfs_option(option) => {}
                     [word] | [word, _] => return Err(bad(mount, format!("invalid option: {word}"))),
                     _ => return Err(bad(mount, "invalid option array length")),
                 }
@@ -95,15 +91,16 @@ fn is_local(path: &str) -> bool {
     path.is_empty() || (!path.starts_with('/') && binds::clean(path).split('/').next() != Some(".."))
 }
 
-pub fn typed_tmpfs(mount: &Mount) -> Vec<String> {
-    let exec = |o: &Vec<String>| o.first().is_some_and(|word| word == "exec");
-    let options = mount.tmpfs_options.iter().flat_map(|o| o.options.iter());
-    let first = if options.map(exec).next_back() == Some(true) {
-        "exec"
-    } else {
-        "noexec"
-    };
-    let mut out: Vec<String> = [first, "nosuid", "nodev"].map(String::from).to_vec();
+/// One option of `--tmpfs`, as a name or a name and a value. A second one must not hide in it: deployers are confined by the name.
+fn is_tmpfs_option(option: &[String]) -> bool {
+    let is_word = |word: &String| !word.is_empty() && !word.contains([',', '=']);
+    option.iter().all(is_word) && binds::tmpfs_options(&option.join("=")).is_ok()
+}
+
+pub fn typed_tmpfs(mount: &Mount) -> Result<Vec<String>, String> {
+    let given = mount.tmpfs_options.iter().flat_map(|o| o.options.iter());
+    let given = Vec::from_iter(given.map(|option| option.join("=")));
+    let mut out = binds::tmpfs_options(&given.join(","))?;
     if mount.read_only {
         out.push("ro".into());
     }
@@ -115,5 +112,33 @@ pub fn typed_tmpfs(mount: &Mount) -> Vec<String> {
             out.push(format!("mode={:o}", options.mode));
         }
     }
-    out
+    Ok(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_tmpfs_takes_the_options_of_the_flag_one_by_one() {
+        let mount = |options| -> Mount {
+            let mount = json!({"Type": "tmpfs", "Target": "/t", "TmpfsOptions": {"Options": options}});
+            serde_json::from_value(mount).unwrap()
+        };
+        let owned = mount(json!([["exec"], ["uid", "1000"]]));
+        assert_eq!(check(&owned), Ok(()));
+        assert_eq!(
+            typed_tmpfs(&owned).unwrap(),
+            ["nosuid", "nodev", "exec", "uid=1000"]
+        );
+        for option in [
+            json!(["uid", "0,dev"]),
+            json!(["uid"]),
+            json!([""]),
+            json!(["lowerdir", "/"]),
+        ] {
+            assert!(check(&mount(json!([option]))).is_err(), "{option}");
+        }
+    }
 }
