@@ -14,6 +14,7 @@ use hyper::body::{Frame, Incoming};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_api_types::go::percent_encode;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncRead;
@@ -23,6 +24,10 @@ use tokio_util::io::ReaderStream;
 const API_MAX: (u32, u32) = (1, 57);
 /// An error's body is a sentence; whatever is longer is cut.
 const ERROR_BYTES_MAX: usize = 64 << 10;
+/// Covers a restart of the daemon. No other request has a limit.
+const PING_TIMEOUT: Duration = Duration::from_secs(15);
+/// Set by a daemon that could not start.
+const START_ERROR: &str = "x-shoal-start-error";
 
 /// How the daemon knows us.
 const AGENT: &str = concat!("shoal/", env!("CARGO_PKG_VERSION"));
@@ -135,11 +140,32 @@ impl Client {
         }
     }
 
+    /// systemd's socket accepts connections whether or not a daemon runs, so only a response shows that one does.
+    async fn ping(&self) -> Result<Response<Incoming>> {
+        let failed = |kind, why: String| self.connector.failed(std::io::Error::new(kind, why));
+        // A login may wait for the user. `dial-stdio` applies the limit at its other end.
+        let limit = self.link.as_ref().map_or(PING_TIMEOUT, |_| Duration::MAX);
+        let ping = self.send(Method::HEAD, "/_ping", Body::Empty, HeaderMap::new(), Some(Brief));
+        let Ok(response) = tokio::time::timeout(limit, ping).await else {
+            let why = format!(
+                "no response within {} seconds; it hangs or is still starting: see `journalctl -u shoald` on its host",
+                limit.as_secs()
+            );
+            return Err(failed(ErrorKind::TimedOut, why));
+        };
+        let response = response?;
+        match response.headers().get(START_ERROR) {
+            Some(error) => Err(failed(
+                ErrorKind::ConnectionAborted,
+                String::from_utf8_lossy(error.as_bytes()).into(),
+            )),
+            None => Ok(response),
+        }
+    }
+
     /// Takes the daemon's version if it is older. Returns the headers of `_ping`.
     pub async fn negotiate(&mut self) -> Result<HeaderMap> {
-        let response = self
-            .send(Method::HEAD, "/_ping", Body::Empty, HeaderMap::new(), Some(Brief))
-            .await?;
+        let response = self.ping().await?;
         if let Some(theirs) = response
             .headers()
             .get("api-version")

@@ -25,6 +25,7 @@ mod reload;
 mod report;
 mod rootless;
 mod signals;
+mod start_failure;
 mod systemd_notify;
 mod watchdog;
 
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
     if shoal_node_engine::fallback_resolver::is_invoked() {
         return shoal_node_engine::fallback_resolver::run().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
+    let clients = start_failure::WaitingClients::find();
     let matches = args::command().get_matches();
     let args = rootless::detect().and_then(|()| args::read(&matches).map_err(anyhow::Error::msg));
     if let Ok(args) = &args
@@ -73,6 +75,7 @@ fn main() -> ExitCode {
         Ok((loaded, false)) => loaded,
         Err(e) => {
             eprintln!("{e:#}");
+            clients.refuse(&format!("failed to start daemon: {e:#}"));
             return ExitCode::FAILURE;
         }
     };
@@ -89,6 +92,7 @@ fn main() -> ExitCode {
             };
             tracing::error!("{text}");
             eprintln!("{text}");
+            clients.refuse(&text);
             ExitCode::FAILURE
         }
     }

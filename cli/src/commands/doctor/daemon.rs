@@ -27,6 +27,11 @@ pub async fn query(client: &Client) -> (Daemon, Option<String>) {
         Ok(Err(Error::Connect { source, .. })) if source.kind() == ErrorKind::PermissionDenied => {
             Daemon::Denied
         }
+        Ok(Err(Error::Connect { source, .. }))
+            if matches!(source.kind(), ErrorKind::TimedOut | ErrorKind::ConnectionAborted) =>
+        {
+            Daemon::Failed(source.to_string())
+        }
         Ok(Err(Error::Connect { .. })) => Daemon::Stopped,
         Ok(Err(error)) => Daemon::Failed(error.to_string()),
         Err(_) => Daemon::Failed(format!("no response within {TIMEOUT:?}")),

@@ -9,6 +9,7 @@ mod full_disk;
 mod full_disk_boot;
 mod lookups;
 mod lost_replicas;
+mod no_response;
 mod node_fault;
 mod processes;
 mod returning;
