@@ -76,6 +76,10 @@ impl Runner for Steps {
         self.engine.images.claim_build(id, service, is_new).await;
     }
 
+    async fn base_used(&self, id: &str, is_new: bool) {
+        self.engine.images.claim_base(id, is_new).await;
+    }
+
     fn cache_pruned(&self, reclaimed_bytes: u64) {
         let attributes = BTreeMap::from([("reclaimed".to_owned(), reclaimed_bytes.to_string())]);
         self.engine.events.publish("builder", "prune", "", attributes);

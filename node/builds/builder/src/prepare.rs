@@ -187,7 +187,14 @@ impl Builder {
         };
         let vertex = vertices.id(&loading);
         let admitted = async {
+            let before = job.service.as_ref().map(|_| self.inner.images.ids());
             let image = search.find(name, &vertex).await?;
+            if let Some(before) = before {
+                self.inner
+                    .runner
+                    .base_used(&image.id, !before.contains(&image.id))
+                    .await;
+            }
             if let Some(warning) = search.admit(&self.inner.trust, &name.name, &image).await? {
                 vertices.log(&vertex, format!("WARNING: {warning}\n")).await;
             }

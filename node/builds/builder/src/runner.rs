@@ -47,6 +47,11 @@ pub trait Runner: Send + Sync + 'static {
         let _ = (service, id, is_new);
     }
 
+    /// A deploy's build uses an image as a base. If `is_new`, the build has pulled it.
+    async fn base_used(&self, id: &str, is_new: bool) {
+        let _ = (id, is_new);
+    }
+
     /// A client has pruned the build cache, for the engine's events.
     fn cache_pruned(&self, reclaimed_bytes: u64) {
         let _ = reclaimed_bytes;

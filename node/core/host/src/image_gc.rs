@@ -9,11 +9,14 @@ const SUPERSEDED_BY: usize = 5;
 const DEPLOY_SECONDS: i64 = 3600;
 /// How long an unused build keeps the tags that its deploy gave it, by which a user may still run it or build on it.
 const TAGGED_SECONDS: i64 = 7 * 24 * 3600;
+/// Without [`Policy::high`], claimed images go between these percentages of the disk, before the problem `disk-low` begins.
+const DEFAULT_HIGH: u8 = 85;
+const DEFAULT_LOW: u8 = 75;
 
-/// What the operator wants. By default only obsolete images go.
+/// What the operator wants. By default only images with a [`Claim`] go.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Policy {
-    /// Per cent of the file system above which images go until it is below `low`; 0 is never.
+    /// Per cent of the file system above which users' images go too, until it is below `low`; 0 is never.
     pub high: u8,
     pub low: u8,
     /// Releases of one service that are kept; 0 sets no number.
@@ -73,6 +76,22 @@ pub struct Claim<'a> {
     pub at: i64,
     /// A deploy built or uploaded it here.
     pub is_from_deploy: bool,
+    /// A deploy's build pulled it. The next build may want it, so only a nearly full disk removes it.
+    pub is_base: bool,
+}
+
+impl Claim<'_> {
+    /// The managers may not know yet that its deploy needs it.
+    fn is_awaited(&self, now: i64) -> bool {
+        self.is_from_deploy && self.at / 1_000_000_000 + DEPLOY_SECONDS > now
+    }
+}
+
+impl<'a> Held<'a> {
+    /// A later tag is a user's.
+    fn valid_claim(&self) -> Option<Claim<'a>> {
+        self.claim.filter(|claim| self.own_tag_at <= Some(claim.at))
+    }
 }
 
 /// Why an image goes: the attribute `reason` of its event.
@@ -112,13 +131,18 @@ pub fn doomed<'a>(policy: &Policy, disk: Disk, now: i64, images: &[Held<'a>]) ->
         freed = freed.saturating_add(image.bytes);
     }
     let share = |per_cent: u8| u128::from(disk.total) * u128::from(per_cent) / 100;
-    if policy.high == 0 || u128::from(disk.used) < share(policy.high) {
+    let (high, low) = match policy.high {
+        0 => (DEFAULT_HIGH, DEFAULT_LOW),
+        high => (high, policy.low.min(high)),
+    };
+    if u128::from(disk.used) < share(high) {
         return gone;
     }
-    let wanted = u128::from(disk.used).saturating_sub(share(policy.low.min(policy.high)));
+    let wanted = u128::from(disk.used).saturating_sub(share(low));
     let mut rest: Vec<&Held> = images
         .iter()
         .filter(free)
+        .filter(|image| policy.high > 0 || image.valid_claim().is_some_and(|claim| !claim.is_awaited(now)))
         .filter(|image| !kept(image) && !gone.iter().any(|(id, _)| *id == image.id))
         .collect();
     rest.sort_by_key(|image| (image.last, image.id));
@@ -134,12 +158,11 @@ pub fn doomed<'a>(policy: &Policy, disk: Disk, now: i64, images: &[Held<'a>]) ->
 
 /// For an image that is not in use.
 fn is_obsolete(policy: &Policy, now: i64, image: &Held, is_idle: bool, images: &[Held]) -> bool {
-    let Some(claim) = image.claim.filter(|claim| image.own_tag_at <= Some(claim.at)) else {
+    let Some(claim) = image.valid_claim().filter(|claim| !claim.is_base) else {
         return false;
     };
-    let is_awaited = claim.is_from_deploy && claim.at / 1_000_000_000 + DEPLOY_SECONDS > now;
     let is_named = image.own_tag_at.is_some() && image.last.saturating_add(TAGGED_SECONDS) > now;
-    let is_over = is_idle && !is_awaited && !is_named;
+    let is_over = is_idle && !claim.is_awaited(now) && !is_named;
     if claim.service.is_empty() {
         return is_over;
     }
@@ -192,6 +215,7 @@ mod tests {
             service,
             at: seconds * 1_000_000_000,
             is_from_deploy,
+            is_base: false,
         };
         Held {
             claim: Some(claim),
@@ -255,6 +279,27 @@ mod tests {
         let images = [held("a", 0, &[("web", 0)]), held("b", 0, &[])];
         assert!(!Policy::default().has_limits());
         assert_eq!(doomed(&Policy::default(), full, 1000, &images), []);
+    }
+
+    #[test]
+    fn near_a_full_disk_bases_and_tagged_builds_go_by_default() {
+        let mut images = [
+            claimed("base", "", 0, false),
+            claimed("named", "web", 1, true),
+            claimed("needed", "db", 0, true),
+            claimed("tagged", "job", 0, true),
+            claimed("awaited", "api", 1000, true),
+            held("users", 0, &[]),
+        ];
+        images[0].claim.as_mut().unwrap().is_base = true;
+        (images[1].own_tag_at, images[2].in_use, images[3].own_tag_at) = (Some(0), true, Some(1));
+        let gone = |used| doomed(&Policy::default(), Disk { total: 1000, used }, 4000, &images);
+        assert_eq!(gone(849), []);
+        assert_eq!(gone(850), [("base", Reason::DiskFull)]);
+        assert_eq!(
+            gone(1000),
+            [("base", Reason::DiskFull), ("named", Reason::DiskFull)]
+        );
     }
 
     #[test]

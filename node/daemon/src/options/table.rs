@@ -118,7 +118,7 @@ const IMAGES: &[Known] = &[
     works("max-concurrent-downloads", "max-concurrent-downloads", Number,
         "Layers to download in parallel, across all pulls (default 3)"),
     works("image-gc-high", "image-gc-high", Number,
-        "Disk usage in percent above which unused images are removed (default 0: never)"),
+        "Disk usage in percent above which users' unused images are removed too (default 0: never)"),
     works("image-gc-low", "image-gc-low", Number,
         "Disk usage in percent at which image removal stops (default: --image-gc-high minus 10)"),
     works("image-gc-keep-releases", "image-gc-keep-releases", Number,

@@ -56,6 +56,11 @@ impl Claims {
         self.dir.join(id).exists()
     }
 
+    /// Blocks.
+    pub fn note(&self, id: &str) -> Option<Vec<u8>> {
+        fs::read(self.dir.join(id)).ok()
+    }
+
     /// The id and the note of each claim that can be read. Blocks.
     pub fn notes(&self) -> impl Iterator<Item = (String, Vec<u8>)> {
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();

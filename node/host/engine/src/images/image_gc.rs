@@ -171,6 +171,7 @@ impl ImagesService {
         );
         self.releases.sweep(&stored);
         let mut used: HashSet<String> = in_use.into_iter().map(|user| user.image).collect();
+        let listed = self.store.list();
         let choose = |used: &HashSet<String>, claimed: &HashMap<String, Note>| -> Vec<(String, Reason)> {
             self.releases.saw(used.iter().map(String::as_str), now);
             let mut known = self.releases.known.lock();
@@ -178,6 +179,15 @@ impl ImagesService {
             for id in claimed.keys() {
                 known.seen.entry(id.clone()).or_insert(now);
             }
+            // Removing the base of an image that stays would free nothing, and the next build would need its registry.
+            let in_use = listed.iter().filter(|image| used.contains(&image.id));
+            let used_layers: HashSet<&Digest> = in_use.flat_map(|image| &image.layers).collect();
+            let used_bases: HashSet<&str> = listed
+                .iter()
+                .filter(|image| claimed.get(&image.id).is_some_and(|note| note.claim().is_base))
+                .filter(|image| image.layers.last().is_some_and(|top| used_layers.contains(top)))
+                .map(|image| image.id.as_str())
+                .collect();
             let held: Vec<Held> = stored
                 .iter()
                 .map(|image| Held {
@@ -186,7 +196,7 @@ impl ImagesService {
                         .get(&image.id)
                         .filter(|_| image.ids.len() == 1)
                         .map(Note::claim),
-                    ..held(image, &known, |id| used.contains(id))
+                    ..held(image, &known, |id| used.contains(id) || used_bases.contains(id))
                 })
                 .collect();
             let gone = doomed(policy, disk, now, &held).into_iter();
@@ -204,24 +214,25 @@ impl ImagesService {
         };
         for (id, why) in choose(&used, &claimed) {
             if let Some(image) = stored.iter().find(|image| image.id == id) {
-                self.remove_doomed(image, why, now).await;
+                let is_by_claim = why == Reason::Obsolete || (why == Reason::DiskFull && policy.high == 0);
+                self.remove_doomed(image, why, is_by_claim, now).await;
             }
         }
     }
 
     /// A container, a user or a deploy may have come for the image since it was chosen.
-    async fn remove_doomed(&self, stored: &StoredImage, why: Reason, chosen_at: i64) {
+    async fn remove_doomed(&self, stored: &StoredImage, why: Reason, is_by_claim: bool, chosen_at: i64) {
         let id = &stored.id;
         let Ok(image) = self.find(id) else { return };
         let seen = self.releases.known.lock().seen.get(id).copied();
-        let deleted = match why {
-            Reason::Obsolete if seen > Some(chosen_at) || !self.service_claims.owns(id) => return,
-            Reason::Obsolete => {
+        let deleted = match is_by_claim {
+            true if seen > Some(chosen_at) || !self.service_claims.owns(id) => return,
+            true => {
                 self.store
                     .remove_obsolete(id, stored.own_tag_at, &self.in_use())
                     .await
             }
-            _ => self.store.remove_unused(id, &self.in_use()).await,
+            false => self.store.remove_unused(id, &self.in_use()).await,
         };
         match deleted {
             Ok(deleted) if deleted.is_empty() => {}

@@ -18,6 +18,8 @@ pub(super) struct Note {
     service: String,
     at: i64,
     from_deploy: bool,
+    #[serde(default)]
+    base: bool,
 }
 
 impl Note {
@@ -26,6 +28,7 @@ impl Note {
             service: &self.service,
             at: self.at,
             is_from_deploy: self.from_deploy,
+            is_base: self.base,
         }
     }
 }
@@ -37,14 +40,41 @@ impl ImagesService {
         self.claim(Arc::new(foreign), id, service, true).await;
     }
 
-    /// A failure only keeps the image, so it fails no task and no deploy.
+    /// A deploy's build uses the image as a base. If `is_new`, it has pulled it.
+    pub async fn claim_base(&self, id: &str, is_new: bool) {
+        self.releases
+            .saw([id].into_iter(), clock::now().0 / 1_000_000_000);
+        let (claims, image) = (self.service_claims.clone(), id.to_owned());
+        let note = blocking(move || Ok(claims.note(&image))).await.ok().flatten();
+        // A renewal covers the tag of a repeated pull.
+        let was_base =
+            note.is_some_and(|note| serde_json::from_slice(&note).is_ok_and(|note: Note| note.base));
+        if is_new || was_base {
+            let foreign = Foreign::new((!is_new).then(|| id.to_owned()).into_iter().collect());
+            self.write_claim(Arc::new(foreign), id, "", false, true).await;
+        }
+    }
+
     pub(super) async fn claim(&self, foreign: Arc<Foreign>, id: &str, service: &str, from_deploy: bool) {
+        self.write_claim(foreign, id, service, from_deploy, false).await;
+    }
+
+    /// A failure only keeps the image, so it fails no task and no deploy.
+    async fn write_claim(
+        &self,
+        foreign: Arc<Foreign>,
+        id: &str,
+        service: &str,
+        from_deploy: bool,
+        base: bool,
+    ) {
         let Some(cluster) = self.cluster() else { return };
         let note = Note {
             cluster,
             service: service.to_owned(),
             at: clock::now().0,
             from_deploy,
+            base,
         };
         let (claims, image) = (self.service_claims.clone(), id.to_owned());
         let written = blocking(move || {

@@ -2,12 +2,13 @@
 
 use crate::across_nodes::{has, ok, words};
 use crate::build_cache::{Door, build};
+use crate::compose::{DEPLOY, Project};
 use crate::conditions::{Mounted, await_listed};
 use crate::image_deltas::write_noise;
 use crate::image_versions::SOON;
 use crate::images::{LOCAL, await_all, global, id};
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, eventually, run_ok};
+use shoal_tests_harness::{Guests, Host, Registry, eventually, run_ok};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read, copy, repeat};
 use std::process::Command;
@@ -143,4 +144,48 @@ fn a_task_names_the_disk_that_cannot_take_its_image() {
 
     fs::remove_dir_all(disk.0.join("filler")).unwrap();
     await_all(&c, "web", &id(manager, LOCAL));
+}
+
+const TWO_STAGES: &str = r#"
+services:
+  web:
+    build: {dockerfile_inline: "FROM AT/tool AS tool\nFROM AT/mine AS mine\nFROM AT/runtime\nCOPY --from=tool /tool /\nCOPY --from=mine /mine /"}
+    command: sleep 999
+    stop_signal: SIGKILL
+    deploy: {update_config: {monitor: 100ms}}
+"#;
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_nearly_full_disk_loses_only_the_unneeded_base_that_a_deploy_pulled() {
+    let mut c = Cluster::form_with(1, 0, r#"{"image-gc-spare": 1, "image-gc-every": 1}"#);
+    // A build needs 256 MiB.
+    let disk = move_to_disk(&mut c.hosts[0], 400);
+    c.await_ready(1);
+    let host = &c.hosts[0];
+    let registry = Registry::start(Guests::Everybody, |program| host.command(program));
+    let at = &registry.host;
+    let names = ["tool", "mine", "runtime"];
+    for name in names {
+        ok(host, &format!("run --name {name} {IMAGE} touch /{name}"));
+        ok(host, &format!("commit {name} {at}/{name}"));
+        ok(host, &format!("push {at}/{name}"));
+        ok(host, &format!("rm {name}"));
+        ok(host, &format!("rmi {at}/{name}"));
+    }
+    ok(host, &format!("pull {at}/mine"));
+    Project::new(host, "app", &TWO_STAGES.replace("AT/", &format!("{at}/"))).expect(DEPLOY, 0, &[]);
+    let present = || {
+        let listed = ok(host, "images -a --format {{.Repository}}");
+        names.map(|name| listed.contains(&format!("{at}/{name}")))
+    };
+    let several_checks = std::time::Duration::from_secs(4);
+    std::thread::sleep(several_checks);
+    assert_eq!(present(), [true; 3]);
+    leave_free(&disk, 40 << 20);
+    eventually("the tool's image is removed", SOON, || {
+        (!present()[0]).then_some(())
+    });
+    std::thread::sleep(several_checks);
+    assert_eq!(present(), [false, true, true]);
 }
