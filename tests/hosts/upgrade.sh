@@ -53,7 +53,8 @@ upgrade_under_load() {
   is "no container restarted" "$before" "$(containers)"
   is "all $(wc -l <requests) requests were served" served "$(sort -u requests)"
   is "the heartbeat period is restored" "$(cat original)" "$(settings 1)"
-  is "the backup and its key are private" "600 600" "$(stat -c %a .shoal/backups/*/* | xargs)"
+  is "the laptop has only the backup's key" 600 "$(stat -c %a .shoal/backups/*/* | xargs)"
+  is "a manager has the backup" 600 "$(ssh root@node1 'stat -c %a /var/lib/shoal-upgrade-backups/*')"
   has "a second run has no work" "Nothing to upgrade" "$(upgrade release)"
 }
 

@@ -85,18 +85,10 @@ pub async fn run(options: &Options<'_>) -> Result<u8> {
         if waiting.is_empty() {
             waiting = try_packages(&planned, options).await?;
         }
-        let saved = folder::back_up(cluster, &options.backup_folder)
+        let saved = super::backup::save(cluster, &backup_hosts(&survey, &nodes), options)
             .await
-            .with_context(|| {
-                format!(
-                    "no node was changed: could not save a backup in {}",
-                    options.backup_folder.display()
-                )
-            })?;
-        println!(
-            "Saved and verified a backup of the cluster, without volumes, in {}",
-            saved.display()
-        );
+            .context("no node was changed: could not save a backup")?;
+        println!("Saved and verified a backup of the cluster, without volumes, {saved}");
         backup = Some(saved);
         let now = cluster.nodes().await?;
         for member in planned.iter().filter(|member| !member.is_unfinished) {
@@ -157,12 +149,20 @@ pub async fn run(options: &Options<'_>) -> Result<u8> {
         eprintln!("To put it back instead: shoal swarm upgrade --from FOLDER_OF_{former} {host}");
     }
     if let Some(backup) = backup {
-        eprintln!(
-            "The backup and its key, for `shoal swarm restore`, are in {}",
-            backup.display()
-        );
+        eprintln!("The backup, for `shoal swarm restore`, is {backup}");
     }
     Ok(code)
+}
+
+/// The managers, or the workers if the user has named only such hosts.
+fn backup_hosts<'a>(survey: &Survey<'a>, nodes: &[Node]) -> Vec<&'a Host> {
+    let is_manager = |member: &Member<'_>| order::managers(nodes).any(|node| node.id == member.node_id);
+    let has_manager = survey.members.iter().any(is_manager);
+    let chosen = survey
+        .members
+        .iter()
+        .filter(|member| !has_manager || is_manager(member));
+    chosen.map(|member| member.host).collect()
 }
 
 async fn try_packages<'a>(

@@ -1,18 +1,13 @@
-//! The client's files: its lock on a cluster, the hosts of an unfinished upgrade, and backups.
+//! The client's files: its lock on a cluster, and the hosts of an unfinished upgrade.
 
-use super::cluster::Cluster;
 use super::options::Options;
 use anyhow::{Context, Result, bail};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
-use shoal_api_types::Timestamp;
 use shoal_cli_platform::{file, host_name};
 use shoal_node_core_provision::upgrade::claim;
 use std::fs::{File, TryLockError};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
 /// This client's name in a claim. Only one process has it at a time, so a claim that it finds under that name is abandoned.
 pub struct Holder {
@@ -59,30 +54,4 @@ pub fn hosts_file(options: &Options<'_>) -> PathBuf {
 
 fn file_name(text: &str) -> String {
     hex::encode(&Sha256::digest(text)[..8])
-}
-
-/// Saves a backup with a new key in a new directory, reads it back as a restore would, and returns that directory.
-pub async fn back_up(cluster: &Cluster<'_>, folder: &Path) -> Result<PathBuf> {
-    let key: shoal_raft_backup::Key = rand::random();
-    let key_text = STANDARD.encode(key);
-    let bytes = cluster.backup(&key_text).await?;
-    let time: String = Timestamp::from(SystemTime::now())
-        .to_string()
-        .chars()
-        .take(19)
-        .collect();
-    let directory = folder.join(format!(
-        "{}Z-{:04x}",
-        time.replace(':', ""),
-        rand::random::<u16>()
-    ));
-    let path = directory.join("swarm.backup");
-    file::create_private_directory(&directory)?;
-    file::replace(&directory.join("backup.key"), format!("{key_text}\n").as_bytes())?;
-    file::replace(&path, &bytes)?;
-    if let Err(error) = shoal_raft_backup::decode(tokio::fs::File::open(&path).await?, &key).await {
-        let _ = std::fs::remove_dir_all(&directory);
-        return Err(error.into());
-    }
-    Ok(directory)
 }

@@ -16,7 +16,10 @@ pub struct Options<'a> {
     pub is_release_named: bool,
     /// For the client's records.
     pub folder: PathBuf,
+    /// For the backup's key.
     pub backup_folder: PathBuf,
+    /// Whether the user chose it with `--backup-dir`. It then gets the backup too.
+    pub is_backup_folder_named: bool,
     /// For a node to become healthy, and for the cluster to allow the next one.
     pub timeout: Duration,
     pub dry_run: bool,

@@ -12,7 +12,7 @@ use shoal_cli_provision::Release;
 use shoal_cli_provision::upgrade::{self, Options};
 
 const HELP: &str = "\
-Saves a backup of the cluster on this computer, then installs the release on one node after the other. Containers keep
+Saves a backup of the cluster on its managers, then installs the release on one node after the other. Containers keep
 running. It stops at the first node that is not healthy afterwards; repeat the command to repair that node and continue.
 
 Without hosts it upgrades all nodes of the current context, at the addresses that `shoal swarm up` recorded. With hosts,
@@ -34,7 +34,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "backup-dir",
                     "string",
-                    "Directory for the backup and its key (default ~/.shoal/backups)",
+                    "Keep the backup and its key in this directory (default: on the managers, and the key in ~/.shoal/backups)",
                 ))
                 .arg(one(
                     "timeout",
@@ -64,6 +64,7 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         is_release_named: text(m, "from").is_some(),
         folder: own.join("upgrades"),
         backup_folder: text(m, "backup-dir").map_or_else(|| own.join("backups"), Into::into),
+        is_backup_folder_named: text(m, "backup-dir").is_some(),
         dry_run: on(m, "dry-run"),
         confirm: &|question| {
             if on(m, "yes") {

@@ -46,6 +46,11 @@ fn a_broken_package_stops_at_one_manager_and_a_good_one_repairs_it() {
         "{output}"
     );
     assert_eq!(installs(), "1 1 4");
+    let on_laptop = |line: &str| shoal_tests_harness::run_ok(&mut servers.command("find", line));
+    assert_eq!(on_laptop(".shoal/backups -type f -not -name backup.key"), "");
+    let keys = on_laptop(".shoal/backups -name backup.key").lines().count();
+    let backups = on_all("find /var/lib/shoal-upgrade-backups -name '*.backup' -perm 600 -size +0 | wc -l");
+    assert_eq!((keys, backups), (3, ["3"; 3].map(String::from)));
     assert!(
         !servers
             .on(1, "shoal info -f '{{json .Swarm}}'")
