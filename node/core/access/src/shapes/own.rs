@@ -69,7 +69,10 @@ pub(crate) static STACK_HISTORY: Shape = Fields(&[
 pub(crate) static INGRESS: Shape = Fields(&[
     (
         "Settings",
-        &Fields(&[("ACMECA ACMEProfile KeyType Constraints Nodes TrustedProxies AccessLog", &Text)]),
+        &Fields(&[(
+            "ACMECA ACMEProfile KeyType Constraints Nodes TrustedProxies AccessLog",
+            &Text,
+        )]),
     ),
     (
         "Nodes",
