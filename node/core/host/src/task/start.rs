@@ -1,5 +1,6 @@
 //! How long a task may take to start, and what its health means until then.
 
+use super::unhealthy::may_be_database;
 use shoal_api_types::container::{Health, State};
 use shoal_api_types::durations;
 use shoal_api_types::labels::{PROGRESS_DEADLINE, ServiceOptions};
@@ -65,7 +66,9 @@ pub fn judge(task: &Task, writes_data: bool, state: &State, age: Duration) -> Op
         ("unhealthy", false, 0) => Some(Err(UNHEALTHY.into())),
         (_, false, code) => Some(Err(exit_error(code, None))),
         // A database may be in its crash recovery.
-        ("unhealthy", ..) if !is_compose && (is_job || !writes_data) => Some(Err(UNHEALTHY.into())),
+        ("unhealthy", ..) if !is_compose && (is_job || !may_be_database(task, writes_data)) => {
+            Some(Err(UNHEALTHY.into()))
+        }
         ("unhealthy", ..) if !is_job => {
             let limit = health_deadline(task, health);
             (!limit.is_zero() && age >= limit).then(|| {

@@ -5,14 +5,20 @@
 use super::grace_seconds;
 use super::start::{DEADLINE_DEFAULT, progress_deadline};
 use shoal_raft_objects::Task;
+use shoal_raft_objects::labels::has_http_routes;
 use std::time::Duration;
 
 /// For the last checkpoint of a database on an overloaded host.
 const DATA_GRACE_SECONDS: i64 = 300;
 
+/// A web application with uploads has data too, but no recovery: while it hangs, its site is down.
+pub fn may_be_database(task: &Task, writes_data: bool) -> bool {
+    writes_data && !has_http_routes(&task.service.labels)
+}
+
 /// How long the task may stay unhealthy before it is stopped. `None` if it never is.
 pub fn recovery_time(task: &Task, writes_data: bool) -> Option<Duration> {
-    if !writes_data {
+    if !may_be_database(task, writes_data) {
         return Some(Duration::ZERO);
     }
     let deadline = progress_deadline(&task.service.labels, &task.spec).unwrap_or(DEADLINE_DEFAULT);
@@ -23,7 +29,7 @@ pub fn recovery_time(task: &Task, writes_data: bool) -> Option<Duration> {
 pub fn stop_timeout(task: &Task, writes_data: bool) -> i64 {
     let container = task.spec.container_spec.as_ref();
     match container.and_then(|container| container.stop_grace_period) {
-        None if writes_data => DATA_GRACE_SECONDS,
+        None if may_be_database(task, writes_data) => DATA_GRACE_SECONDS,
         _ => grace_seconds(task),
     }
 }
@@ -31,15 +37,18 @@ pub fn stop_timeout(task: &Task, writes_data: bool) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_api_types::labels::PROGRESS_DEADLINE;
+    use shoal_api_types::labels::{HTTP_HOST, PROGRESS_DEADLINE};
     use shoal_raft_objects::ContainerSpec;
 
     #[test]
-    fn only_a_task_with_data_gets_time_to_recover_and_to_stop() {
+    fn only_a_task_with_data_and_no_route_gets_time_to_recover_and_to_stop() {
         let mut task = Task::default();
         let times = |task: &Task, data| (recovery_time(task, data), stop_timeout(task, data));
         assert_eq!(times(&task, false), (Some(Duration::ZERO), 10));
         assert_eq!(times(&task, true), (Some(DEADLINE_DEFAULT), 300));
+        let mut web = task.clone();
+        web.service.labels.insert(HTTP_HOST.into(), "shop.example".into());
+        assert_eq!(times(&web, true), (Some(Duration::ZERO), 10));
 
         task.service.labels.insert(PROGRESS_DEADLINE.into(), "0".into());
         std::sync::Arc::make_mut(&mut task.spec).container_spec = Some(ContainerSpec {
