@@ -94,6 +94,7 @@ fn project(path: &str, value: &Json) -> String {
         ["volumes", _, kind, _] => json!([{"type": kind, "source": "a", "target": "/a", kind: {}}]),
         ["volumes", ..] => json!([{"type": "volume", "source": "a", "target": "/a"}]),
         ["devices", ..] => json!([{"source": "/a"}]),
+        ["post_start" | "pre_stop" | "pre_start", ..] => json!([{"command": ["a"]}]),
         ["blkio_config", list, _, _] => json!({list: [{"path": "/a", "rate": 1}]}),
         [.., "discrete_resource_spec", _] => {
             json!({"resources": {"reservations": {"generic_resources": [{"discrete_resource_spec": {"kind": "a", "value": 1}}]}}})

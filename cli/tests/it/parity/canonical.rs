@@ -30,6 +30,8 @@ const SKIPPED: &[&str] = &[
     "/build/query/dockerfile",
     // Only Shoal has backup and standby labels.
     "/update/query/endProtection",
+    // Only `shoal` encrypts a new cluster by default.
+    "/swarm/init/body/PreferEncryption",
     // There is no terminal.
     "/ConsoleSize",
     // `docker service update` drops this flag.
