@@ -29,8 +29,7 @@ pub use run::Run;
 use screen::Screen;
 use serde_json::json;
 pub use service::{ServicePlan, query};
-
-const IMAGE_ID: &str = "containerimage.config.digest";
+use solve::IMAGE_ID;
 
 pub fn leaf() -> Leaf {
     Leaf {

@@ -3,7 +3,7 @@
 use super::context::{Context, Withheld};
 use super::plan::Plan;
 use super::run::Run;
-use super::{IMAGE_ID, solve};
+use super::solve::{self, IMAGE_ID};
 use crate::json::JsonExt;
 use crate::leaf::Session;
 use crate::parse::pairs;

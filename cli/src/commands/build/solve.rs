@@ -23,6 +23,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 const FRONTEND: &str = "dockerfile.v0";
+pub const IMAGE_ID: &str = "containerimage.config.digest";
 const DESCRIPTOR: &str = "containerimage.descriptor";
 
 /// Returns the content of `--metadata-file`.

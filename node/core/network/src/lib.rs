@@ -12,6 +12,7 @@ pub mod netplan;
 pub mod orphans;
 pub mod overlay;
 pub mod private;
+mod protocol;
 pub mod resolvconf;
 pub mod underlay;
 pub mod visits;

@@ -1,6 +1,6 @@
 //! Private ports: published ports that only private addresses, the cluster's nodes and containers may reach.
 
-use crate::netplan::Protocol;
+use crate::protocol::Protocol;
 use ipnet::IpNet;
 use shoal_api_types::labels::PRIVATE_PORTS;
 use std::collections::BTreeSet;

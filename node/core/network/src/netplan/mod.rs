@@ -2,7 +2,6 @@
 //! what differs from what is there. The kernel is spoken to by `node/drivers/network`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
@@ -13,49 +12,12 @@ mod default_route;
 mod mac;
 pub mod other_engines;
 
+pub use crate::protocol::Protocol;
 pub use default_route::{Candidate, default_routes};
 pub use mac::choose_mac;
 
 /// Longest interface name that Linux takes.
 pub const LINK_NAME_BYTES_MAX: usize = 15;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Protocol {
-    Tcp,
-    Udp,
-    Sctp,
-}
-
-impl Protocol {
-    /// As in a port's name, `80/tcp`.
-    pub fn parse(name: &str) -> Option<Protocol> {
-        Some(match name {
-            "tcp" => Protocol::Tcp,
-            "udp" => Protocol::Udp,
-            "sctp" => Protocol::Sctp,
-            _ => return None,
-        })
-    }
-
-    /// The protocol's number in an IP header.
-    pub fn number(self) -> u8 {
-        match self {
-            Protocol::Tcp => 6,
-            Protocol::Udp => 17,
-            Protocol::Sctp => 132,
-        }
-    }
-}
-
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Protocol::Tcp => "tcp",
-            Protocol::Udp => "udp",
-            Protocol::Sctp => "sctp",
-        })
-    }
-}
 
 /// How containers and the world outside of the host reach each other over one family of addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
