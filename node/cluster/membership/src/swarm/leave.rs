@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 /// Timeout for notifying the other managers before a forced leave.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+const LEAVE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a leave waits for this node's demotion to take effect.
 const DEMOTION_TIMEOUT: Duration = Duration::from_secs(20);
 const DEMOTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -104,7 +105,7 @@ fn is_being_demoted(membership: &Membership) -> bool {
             .is_some_and(|node| node.spec.role == Role::Worker)
 }
 
-/// Has the leader remove this manager from Raft, if the quorum allows it.
+/// Asks the leader to remove this manager from Raft, until it has. The caller limits the time.
 async fn leave_raft(membership: &Membership, manager: &Manager) {
     let consensus = manager.ledger.consensus();
     if consensus.members().len() <= 1 {
@@ -126,11 +127,14 @@ async fn leave_raft(membership: &Membership, manager: &Manager) {
         Err(_) => None,
     };
     let Some(leader) = leader else { return };
-    let left = membership.peers.at_leader(&leader, |mut client| async move {
-        client.leave(LeaveRequest {}).await
-    });
-    if let Err(status) = left.await {
+    // A refusal may not last: the node's record changed meanwhile, or another manager was briefly silent.
+    loop {
+        let left = membership.peers.at_leader(&leader, |mut client| async move {
+            client.leave(LeaveRequest {}).await
+        });
+        let Err(status) = left.await else { return };
         tracing::warn!(%status, "the leader refused to remove this manager");
+        tokio::time::sleep(LEAVE_INTERVAL).await;
     }
 }
 
