@@ -65,8 +65,8 @@ jobs:
           init-shell: none
       - run: SHOAL_CLIENTS=target/clients deploy/package
         env:
-          # Keeps the packages that deploy/bundle pins, after Debian's mirrors have dropped them.
-          SHOAL_SID_SNAPSHOT: https://snapshot.debian.org/archive/debian/20261031T000000Z
+          # A snapshot of Debian from 2026-10-30 keeps what deploy/bundle pins after the mirrors have dropped it.
+          SHOAL_SID_SNAPSHOT: ${{ vars.SHOAL_SID_SNAPSHOT }}
       - uses: actions/upload-artifact@v7
         with:
           name: files-packages
