@@ -29,6 +29,7 @@ mod relay;
 mod reset;
 pub(crate) mod routes;
 pub(crate) mod ruleset;
+mod seal;
 mod sockets;
 pub(crate) mod table;
 mod tunnel;
@@ -91,7 +92,7 @@ impl Overlays {
             sid: sid.to_owned(),
             route: Mutex::new(Socket::open(Family::Route)?),
             tables: Mutex::new(Tables::open(ruleset::host_table(sid))?),
-            seal: Mutex::new(Tables::open(ruleset::seal_table(sid))?),
+            seal: Mutex::new(Tables::open(seal::table(sid))?),
             path: Mutex::new(Path::open(sid)?),
             relays: Mutex::default(),
             sockets: Mutex::default(),
@@ -198,7 +199,7 @@ impl Overlays {
             .segments
             .values()
             .find(|segment| links::is_translated(segment));
-        let seal = ruleset::seal(plan, translated.map(|segment| segment.local));
+        let seal = seal::rules(plan, translated.map(|segment| segment.local));
         // No write to this table would fail after its loss, so it is always read back.
         if seal.is_some() && !walk.table(&self.seal, seal.as_ref(), true) {
             return walk.end(None);
