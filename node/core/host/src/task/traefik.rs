@@ -21,6 +21,12 @@ pub fn has_route(labels: &BTreeMap<String, String>) -> bool {
     has_router
 }
 
+/// A TCP route may lead to a database.
+pub fn has_http_route(labels: &BTreeMap<String, String>) -> bool {
+    let is_http = |key: &String| key.to_ascii_lowercase().starts_with("traefik.http.");
+    has_route(labels) && labels.keys().any(is_http)
+}
+
 /// Whether Traefik's Swarm provider sends visitors to a service with these labels. Beside a route of the ingress they are leftovers.
 pub fn polls(service_labels: &BTreeMap<String, String>) -> bool {
     has_route(service_labels) && !has_http_routes(service_labels)

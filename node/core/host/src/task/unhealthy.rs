@@ -2,8 +2,8 @@
 //!
 //! A task with data has no other copy to take over, and its successor would repeat its crash recovery from the beginning.
 
-use super::grace_seconds;
 use super::start::{DEADLINE_DEFAULT, progress_deadline};
+use super::{grace_seconds, traefik};
 use shoal_raft_objects::Task;
 use shoal_raft_objects::labels::has_http_routes;
 use std::time::Duration;
@@ -13,7 +13,8 @@ const DATA_GRACE_SECONDS: i64 = 300;
 
 /// A web application with uploads has data too, but no recovery: while it hangs, its site is down.
 pub fn may_be_database(task: &Task, writes_data: bool) -> bool {
-    writes_data && !has_http_routes(&task.service.labels)
+    let labels = &task.service.labels;
+    writes_data && !has_http_routes(labels) && !traefik::has_http_route(labels)
 }
 
 /// How long the task may stay unhealthy before it is stopped. `None` if it never is.
@@ -46,9 +47,14 @@ mod tests {
         let times = |task: &Task, data| (recovery_time(task, data), stop_timeout(task, data));
         assert_eq!(times(&task, false), (Some(Duration::ZERO), 10));
         assert_eq!(times(&task, true), (Some(DEADLINE_DEFAULT), 300));
-        let mut web = task.clone();
-        web.service.labels.insert(HTTP_HOST.into(), "shop.example".into());
-        assert_eq!(times(&web, true), (Some(Duration::ZERO), 10));
+        let with = |label: &str| {
+            let mut task = task.clone();
+            task.service.labels.insert(label.into(), "shop.example".into());
+            times(&task, true)
+        };
+        assert_eq!(with(HTTP_HOST), (Some(Duration::ZERO), 10));
+        assert_eq!(with("traefik.http.routers.shop.rule"), (Some(Duration::ZERO), 10));
+        assert_eq!(with("traefik.tcp.routers.db.rule"), (Some(DEADLINE_DEFAULT), 300));
 
         task.service.labels.insert(PROGRESS_DEADLINE.into(), "0".into());
         std::sync::Arc::make_mut(&mut task.spec).container_spec = Some(ContainerSpec {
