@@ -15,31 +15,42 @@ pub struct Distribution {
 }
 
 impl Images {
-    /// The digest of what a pull of the tag would fetch now. Like a pull, it tries the mirrors first.
+    /// The name's manifest with its media type, and the session that has it. Like a pull, it tries the mirrors first.
+    async fn find_manifest(
+        &self,
+        name: &Reference,
+        which: &str,
+        access: Access,
+        auth: Option<AuthConfig>,
+    ) -> Result<(Session, (Vec<u8>, String))> {
+        let (registries, endpoints) = self.endpoints();
+        for mirror in registries.mirrors.iter().filter(|_| name.domain() == "docker.io") {
+            if let Ok(session) = Session::mirror(name, mirror, &registries, &endpoints).await
+                && let Ok(manifest) = session.manifest(which).await
+            {
+                return Ok((session, manifest));
+            }
+        }
+        let session = Session::open(name, access, auth, &registries, &endpoints).await?;
+        let manifest = session.manifest(which).await?;
+        Ok((session, manifest))
+    }
+
+    /// The digest of what a pull of the tag would fetch now.
     pub async fn current_digest(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<Digest> {
         let name = name.clone().or_latest();
         let tag = name.tag().unwrap_or_default();
-        let (registries, endpoints) = self.endpoints();
-        for mirror in registries.mirrors.iter().filter(|_| name.domain() == "docker.io") {
-            if let Ok(session) = Session::mirror(&name, mirror, &registries, &endpoints).await
-                && let Ok((text, _)) = session.manifest(tag).await
-            {
-                return Ok(Digest::of(&text));
-            }
-        }
-        let session = Session::open(&name, Access::Pull, auth, &registries, &endpoints).await?;
-        Ok(Digest::of(&session.manifest(tag).await?.0))
+        let (_, (text, _)) = self.find_manifest(&name, tag, Access::Pull, auth).await?;
+        Ok(Digest::of(&text))
     }
 
     /// The configuration of the image that a pull on this machine would fetch.
     pub async fn remote_config(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<ConfigFile> {
         let name = name.clone().or_latest();
-        let (registries, endpoints) = self.endpoints();
-        let session = Session::open(&name, Access::Pull, auth, &registries, &endpoints).await?;
-        let mut which = name.tag_or_digest().to_owned();
+        let found = self.find_manifest(&name, name.tag_or_digest(), Access::Pull, auth);
+        let (session, (mut text, mut kind)) = found.await?;
         // An index, and then one of its manifests.
         for _ in 0..2 {
-            let (text, kind) = session.manifest(&which).await?;
             let index = match Document::parse(&text, kind.split(';').next().unwrap_or_default().trim())? {
                 Document::Index(index) => index,
                 Document::Manifest(manifest) => {
@@ -53,7 +64,7 @@ impl Images {
                 ))
             };
             match index.manifests.iter().filter_map(rank).min() {
-                Some((_, digest)) => which = digest,
+                Some((_, digest)) => (text, kind) = session.manifest(&digest).await?,
                 None => break,
             }
         }
@@ -62,13 +73,10 @@ impl Images {
         )))
     }
 
-    /// Asks the registry itself, not its mirrors: the answer pins services.
     pub async fn distribution(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<Distribution> {
         let name = name.clone().or_latest();
         let which = name.tag_or_digest();
-        let (registries, endpoints) = self.endpoints();
-        let session = Session::open(&name, Access::Inspect, auth, &registries, &endpoints).await?;
-        let (text, kind) = session.manifest(which).await?;
+        let (session, (text, kind)) = self.find_manifest(&name, which, Access::Inspect, auth).await?;
         let digest = Digest::of(&text);
         if name.digest().is_some_and(|promised| *promised != digest) {
             return Err(Error::manifest_mismatch(which));

@@ -439,3 +439,20 @@ async fn a_mirror_need_not_have_the_layers_that_it_lists() {
     // The configuration and three layers, of which two were of no use.
     assert_eq!((blobs(&asked_first), blobs(&asked_then)), (4, 2));
 }
+
+#[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+async fn a_name_is_resolved_at_the_mirror() {
+    let [root, folder] = [(); 2].map(|()| tempfile::tempdir().expect("dir"));
+    let mut mirror = Registry::default();
+    mirror.image("library/a", "latest", OCI, "amd64", &crate::pull::three_layers());
+    let (hub, asked) = Registry::default().serve();
+    let mut config = trusted(folder.path(), hub).await;
+    config.mirrors = vec![format!("http://{}", mirror.serve().0)];
+    let (images, name) = (Images::open(root.path(), config).expect("store"), reference("a"));
+    let found = images.distribution(&name, None).await.expect("manifest");
+    let digest = images.current_digest(&name, None).await.expect("digest");
+    assert_eq!(found.descriptor.digest, digest);
+    images.remote_config(&name, None).await.expect("configuration");
+    assert_eq!(asked.lock().expect("lock").log, [""; 0]);
+}
