@@ -3,11 +3,11 @@
 use crate::{plugins, settings};
 use anyhow::{Result, bail};
 use shoal_cli_platform::program;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// Prefers the user's own Compose to that of the release.
+/// The newer of the user's Compose and that of the release, because an older one refuses keys that Shoal supports.
 pub fn find() -> Result<&'static PathBuf> {
     static FOUND: OnceLock<PathBuf> = OnceLock::new();
     if let Some(found) = FOUND.get() {
@@ -30,21 +30,33 @@ fn program_in(dir: PathBuf) -> Option<PathBuf> {
 }
 
 /// In the user's directories, the name may also belong to Compose 1, or to a script that calls `docker compose`.
-fn choose(user: Vec<PathBuf>, bundled: Option<PathBuf>) -> Result<PathBuf> {
-    let mut unusable = String::new();
-    for path in user.into_iter().filter_map(program_in) {
-        let mut version = Command::new(&path);
-        version
-            .args(["version", "--short"])
-            .env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND");
-        let reason = match version.output() {
-            Ok(output) if output.stdout.starts_with(b"1.") => "is Compose 1",
-            Ok(output) if output.status.success() => return Ok(path),
-            _ => "does not run",
-        };
-        unusable = format!(" ({} {reason})", path.display());
+fn version(path: &Path) -> Result<Vec<u32>, &'static str> {
+    let mut command = Command::new(path);
+    command
+        .args(["version", "--short"])
+        .env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND");
+    let output = command.output().ok().filter(|output| output.status.success());
+    let text = String::from_utf8_lossy(&output.ok_or("does not run")?.stdout).into_owned();
+    let numbers = text.trim().trim_start_matches('v').split('.').take(2);
+    // A current build without a number says "dev".
+    match Vec::from_iter(numbers.map(|number| number.parse().unwrap_or(u32::MAX))) {
+        version if version[0] == 1 => Err("is Compose 1"),
+        version => Ok(version),
     }
-    if let Some(path) = bundled.and_then(program_in) {
+}
+
+fn choose(user: Vec<PathBuf>, bundled: Option<PathBuf>) -> Result<PathBuf> {
+    let (bundled, mut unusable) = (bundled.and_then(program_in), String::new());
+    for path in user.into_iter().filter_map(program_in) {
+        match version(&path) {
+            Ok(own) => {
+                let is_newer = |bundled: &PathBuf| version(bundled).is_ok_and(|bundled| bundled > own);
+                return Ok(bundled.filter(is_newer).unwrap_or(path));
+            }
+            Err(reason) => unusable = format!(" ({} {reason})", path.display()),
+        }
+    }
+    if let Some(path) = bundled {
         return Ok(path);
     }
     let remedy = match std::env::consts::OS {
@@ -64,8 +76,8 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[test]
-    fn the_users_compose_comes_first_unless_it_is_unusable() {
-        let dirs = ["echo 1.29.2", "exit 2", "echo 2.26.0", "echo 2.40.0"].map(|script| {
+    fn the_newer_of_the_users_and_the_bundled_compose_is_chosen() {
+        let dirs = ["echo 1.29.2", "exit 2", "echo 2.26.0", "echo 2.40.0", "echo dev"].map(|script| {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("docker-compose");
             std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -73,9 +85,15 @@ mod tests {
             dir
         });
         let paths = dirs.each_ref().map(|dir| dir.path().to_owned());
-        for (count, chosen) in [(0, 3), (2, 3), (3, 2)] {
-            let found = choose(paths[..count].into(), Some(paths[3].clone())).unwrap();
-            assert!(found.starts_with(&paths[chosen]), "{count}: {found:?}");
+        for (user, bundled, chosen) in [
+            (0..0, 3, 3),
+            (0..2, 3, 3),
+            (0..3, 3, 3),
+            (3..4, 2, 3),
+            (3..4, 4, 4),
+        ] {
+            let found = choose(paths[user.clone()].into(), Some(paths[bundled].clone())).unwrap();
+            assert!(found.starts_with(&paths[chosen]), "{user:?}: {found:?}");
         }
         let error = choose(paths[..1].into(), None).unwrap_err().to_string();
         assert!(
