@@ -84,6 +84,8 @@ pub const STACK_REVISION: &str = "shoal.stack.revision";
 /// Marks routes that the Compose file has outside of `deploy.labels`. Without the prefix, because release 0.4 warns of unknown labels.
 pub const STACK_OWN_ROUTES: &str = "stack.own-routes";
 pub const STACK_DATA_NODE: &str = "shoal.stack.data-node";
+/// Job: the name of the service whose `pre_start` step it is.
+pub const PRE_START: &str = "shoal.stack.pre-start";
 pub const NODE_NETWORKS: &str = "shoal.node-networks";
 pub const FAILED_STEP: &str = "io.shoal.failed-step";
 pub const PROJECT_FILES: &str = "shoal.project-files";

@@ -132,7 +132,7 @@ fn orchestrate(
         true => cron::advance(scene, service)?,
         false => rebalance::advance(scene, service, &mut memory.balanced)?,
     };
-    if service.stopped {
+    if service.stopped || depends::yields_to_step(scene.draft.state(), service, &mut memory.depends) {
         stopping::end_tasks(scene, service);
         return ControlFlow::Continue(wake_at);
     }

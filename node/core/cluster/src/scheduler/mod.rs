@@ -382,7 +382,8 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node, 
         .or_else(|| moves::hold(state, task))
         .or_else(|| standby::tasks::hold(state, task, &node.id))
         .or_else(|| Some(data::missing(state, task, Some(&node.id))?.message))
-        .or_else(|| volumes::obstacle(state, task, &node.id));
+        .or_else(|| volumes::obstacle(state, task, &node.id))
+        .or_else(|| volumes::pre_start::obstacle(state, task, &node.id));
     if let Some(reason) = obstacle {
         return refuse(draft, task, &Reasons::new(&reason, &reason));
     }

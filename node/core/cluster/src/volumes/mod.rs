@@ -14,6 +14,7 @@ mod names;
 pub(crate) mod pins;
 mod placement;
 mod plan;
+pub(crate) mod pre_start;
 pub mod records;
 pub(crate) mod rejoined;
 mod removal;

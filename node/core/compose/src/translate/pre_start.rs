@@ -2,10 +2,11 @@
 //!
 //! So a step runs once for all replicas, and again whenever a deploy replaces their tasks, as under Compose.
 
+use crate::names::service_name;
 use crate::reader::Entry;
 use crate::{Finding, Findings};
 use serde_json::{Map, Value as Json, json};
-use shoal_api_types::labels::{PROGRESS_DEADLINE, SHARED_PATHS, VOLUME_AFFINITY, VOLUME_SHARED};
+use shoal_api_types::labels::{PRE_START, PROGRESS_DEADLINE, SHARED_PATHS, VOLUME_AFFINITY, VOLUME_SHARED};
 use shoal_api_types::swarm::run_options::LABEL_PREFIX;
 use std::collections::BTreeSet;
 
@@ -53,7 +54,8 @@ pub(super) fn add_jobs(root: &Entry<'_>, stack: &str, expanded: &mut Json) -> Ve
             else {
                 continue;
             };
-            let job = job(own, hook, &default_images);
+            let mut job = job(own, hook, &default_images);
+            job["deploy"]["labels"][PRE_START] = service_name(stack, key).into();
             // The job has the service's dependencies, including the earlier steps.
             let dependencies = &mut expanded["services"][key]["depends_on"];
             if dependencies.is_object() || dependencies.is_null() {

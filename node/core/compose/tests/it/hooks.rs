@@ -34,6 +34,7 @@ fn each_pre_start_step_is_a_job_with_the_services_data_and_none_of_its_names() {
         );
         let spec = json!(step.spec).to_string();
         assert!(step.spec.mode.is_job());
+        assert_eq!(step.spec.labels["shoal.stack.pre-start"], web.spec.name);
         assert!(
             ["www", "traefik", "TargetPort"]
                 .iter()

@@ -61,7 +61,7 @@ fn hooks_run_around_each_task_and_a_failed_one_fails_the_deploy() {
     deploy(0, &[]);
     assert_eq!(
         inside("cat /data/log; : > /data/log"),
-        "pre_start two page1\npre_stop one\npost_start 0 hello"
+        "pre_stop one\npre_start two page1\npost_start 0 hello"
     );
 
     // Docker's CLI does not know the field.

@@ -178,3 +178,35 @@ fn a_failed_dependency_is_explained_with_both_ways_out() {
     let way_out = "`shoal service update --label-rm shoal.depends-on web`";
     assert!(found.notes.iter().any(|note| note.contains(way_out)));
 }
+
+#[test]
+fn a_service_stops_while_its_pre_start_step_has_its_data() {
+    let data = "volume=data shoal.volumes.group=db";
+    for (change, shared, overlaps) in [
+        ("image=once:5; update db env=A=1", "", false),
+        ("image=crash:5; update db env=A=1", "", false),
+        ("image=once:5", "", false),
+        (
+            "image=once:5; update db env=A=1",
+            "shoal.volumes.shared=replicas",
+            true,
+        ),
+    ] {
+        let mut world = World::new(1, 3);
+        play(
+            &mut world,
+            &format!(
+                "create step image=once job=1 restart=none {data} shoal.stack.pre-start=db; \
+                 create db {data} {shared} shoal.depends-on=step:completed; run 20s; update step force=1 {change}"
+            ),
+        );
+        let mut seen = BTreeSet::new();
+        watch(&mut world, 40, |world| {
+            let runs = |name| on_nodes(world).any(|task| (task.0, task.2) == (name, Running));
+            seen.insert((runs("step"), runs("db")));
+        });
+        assert!(seen.contains(&(true, overlaps)), "{change}: {seen:?}");
+        assert!(overlaps || !seen.contains(&(true, true)), "{change}");
+        assert_eq!(running(&world), 1, "{change}");
+    }
+}

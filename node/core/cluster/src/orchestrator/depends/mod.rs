@@ -10,7 +10,9 @@ pub use graph::check_cycles;
 
 use super::{Scene, is_dirty, runs, update};
 use crate::task::{by_age, is_wanted, was_stopped};
+use crate::volumes::pre_start;
 use graph::{edges, stack};
+use shoal_api_types::labels::PRE_START;
 use shoal_api_types::swarm::{DependencyState, DependencyStatus, ModeKind, RunState};
 use shoal_node_core_schedule::depends::{self, LABEL};
 use shoal_raft_objects::service::UpdateState;
@@ -204,6 +206,23 @@ fn awaited(statuses: &[DependencyStatus]) -> String {
         true => "waiting for the rest of the stack to be deployed".into(),
         false => format!("waiting for {}", unmet.join(", ")),
     }
+}
+
+/// Whether the service stops, because one of its `pre_start` steps needs its data. It then resumes as after any other stop.
+pub(super) fn yields_to_step(state: &State, service: &Service, memory: &mut Memory) -> bool {
+    let mut yields = false;
+    for edge in edges(state, &service.spec) {
+        let is_step = |job: &&Service| job.spec.labels.get(PRE_START) == Some(&service.spec.name);
+        if let Some(job) = edge.service.filter(is_step) {
+            memory
+                .waiters
+                .entry(edge.id())
+                .or_default()
+                .insert(service.id.clone());
+            yields |= pre_start::claims(state, job, service);
+        }
+    }
+    yields
 }
 
 /// Sets `scene.held`, and shows the hold in the update status. Returns when to look again.
