@@ -10,6 +10,7 @@
 //! A task on a [`lost`] node is set aside instead, because nothing can stop it for its successor.
 //! A move calls [`confirm`] once its data is copied. A promotion fences the old task, which then has to [`depart`].
 
+pub(crate) mod daemonless;
 mod eviction;
 pub(crate) mod lost;
 pub(crate) mod order;

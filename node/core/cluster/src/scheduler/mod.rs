@@ -379,6 +379,7 @@ pub(crate) fn is_impaired(node: &Node) -> bool {
 fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node, instead_of: Option<&Task>) {
     let state = draft.state();
     let obstacle = order::obstacle(state, task, node)
+        .or_else(|| replacement::daemonless::hold(state, task))
         .or_else(|| moves::hold(state, task))
         .or_else(|| standby::tasks::hold(state, task, &node.id))
         .or_else(|| Some(data::missing(state, task, Some(&node.id))?.message))

@@ -127,3 +127,53 @@ fn lost_tasks_give_their_addresses_to_their_replacements() {
         assert_eq!(spread(&world), [0, replicas as usize], "{loss}");
     }
 }
+
+#[test]
+fn no_client_is_replaced_while_its_databases_host_has_no_daemon() {
+    for (mounts, replacements) in [
+        (r#"[{"Type": "volume", "Source": "data", "Target": "/data"}]"#, 0),
+        ("[]", 2),
+    ] {
+        let mut world = World::new(1, 1);
+        world.network("back", "10.0.1.0/24", false);
+        for (name, mounts) in [("db", mounts), ("web", "[]")] {
+            let mut spec = service(name, name, 1);
+            spec.labels
+                .insert("shoal.volumes.affinity".into(), "strict".into());
+            spec.task_template.networks = serde_json::from_str(r#"[{"Target": "back"}]"#).unwrap();
+            spec.task_template.container_spec.as_mut().unwrap().mounts =
+                serde_json::from_str(mounts).unwrap();
+            world.create(spec);
+        }
+        play(
+            &mut world,
+            "run 2s; join n2; join n3; run 2s; silence n1; run 200s",
+        );
+        assert_eq!(containers(&world).len(), 2 + replacements);
+        if replacements == 0 {
+            let before = containers(&world);
+            play(&mut world, "update web env=A=1; run 30s");
+            assert_eq!(containers(&world), before);
+        }
+        play(&mut world, "kill n1; run 15s");
+        assert_eq!(containers(&world).len(), replacements.max(1));
+    }
+}
+
+#[test]
+fn an_update_waits_for_the_daemon_of_the_databases_node() {
+    let mut world = World::new(1, 3);
+    world.network("back", "10.0.1.0/24", false);
+    for (name, node, policy) in [("db", "n3", "wait"), ("web", "n2", "replace")] {
+        let mut spec = service(name, name, 1);
+        spec.task_template.networks = serde_json::from_str(r#"[{"Target": "back"}]"#).unwrap();
+        world.create(spec);
+        let options = format!("constraint=node.hostname=={node} shoal.node-loss={policy}");
+        play(&mut world, &format!("update {name} {options}; run 10s"));
+    }
+    let before = containers(&world);
+    play(&mut world, "silence n3; run 10s; update web env=A=1; run 60s");
+    assert_eq!(containers(&world), before);
+    play(&mut world, "mend n3; run 15s");
+    assert_eq!(containers(&world).difference(&before).count(), 1);
+}
