@@ -1,6 +1,6 @@
 //! Runs a task's lifecycle hooks as execs.
 //!
-//! A hook that outlasts its time is not killed. The container stops next in either case, so its process 1 inherits no orphan.
+//! A hook that outlasts its time is not killed. The container stops next in either case.
 
 use crate::end;
 use crate::runner::{TaskRunner, fatal};

@@ -1,4 +1,4 @@
-//! The parent of an exec that Shoal may end.
+//! The parent of an exec.
 //!
 //! The kernel gives an orphan to the nearest subreaper in its PID namespace, or else to process 1. PostgreSQL as process 1 takes
 //! any killed child for a crashed server process. The reaper is that subreaper, and stays until its last descendant has ended.

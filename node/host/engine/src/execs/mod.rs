@@ -172,9 +172,8 @@ impl Execs {
             attach,
             // As in Docker, `--privileged` adds only capabilities.
             unconfined: false,
-            // Every exec that Shoal may end. The others look as they do in Docker.
-            reaper: matches!(kind, ExecKind::HangUp | ExecKind::Check)
-                || (attach.stdin && attach.guard_input && !request.tty),
+            // Kubelet's own execs look as they do under other runtimes.
+            reaper: kind == ExecKind::Check || view.record.owner() != Owner::Kubelet,
         };
         // An exec in a frozen cgroup blocks the shim, and an external runtime refuses it.
         shim.holds_ended().await;

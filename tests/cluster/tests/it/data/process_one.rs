@@ -43,8 +43,8 @@ fn assert_unharmed(host: &Host) {
 fn await_only_postgres(host: &Host) {
     eventually("only the server's processes are left", LIMIT, || {
         let names = sh(host, "exec db", "exec ps -o comm");
-        let is_expected = |name: &str| ["COMMAND", "postgres", "ps"].contains(&name.trim());
-        names.lines().all(is_expected).then_some(())
+        let others = names.lines().map(str::trim).filter(|name| *name != "postgres");
+        others.eq(["COMMAND", "shoal-exec", "ps"]).then_some(())
     });
 }
 
@@ -101,4 +101,21 @@ fn postgres_survives_execs_and_a_check_that_a_restart_cuts() {
     }
     assert_unharmed(&host);
     sh(&host, "exec db", "test ! -e /tmp/committed");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn postgres_survives_the_orphans_of_any_exec() {
+    let mut world = World::new();
+    let mut host = world.host();
+    start_postgres(&mut host, &[]);
+    for exec in ["exec db", "exec -t db", "exec -d db"] {
+        sh(
+            &host,
+            exec,
+            "setsid sh -c 'sleep 1; kill -9 $$' >/dev/null 2>&1 & sleep 0.2",
+        );
+    }
+    await_only_postgres(&host);
+    assert_unharmed(&host);
 }
