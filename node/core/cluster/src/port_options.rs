@@ -9,8 +9,10 @@
 //!
 //! `shoal.publish.private` names the container's ports instead, because a published number may be chosen later.
 
+use crate::secret_versions::STACK_LABEL;
 use crate::validate::{Invalid, invalid};
-use shoal_api_types::labels::PRIVATE_PORTS;
+use shoal_api_types::labels::{PRIVATE_PORTS, STACK_REVISION};
+use shoal_api_types::swarm::ServiceSpec;
 use shoal_node_core_network::private;
 use shoal_raft_objects::{PortConfig, Service};
 use std::collections::BTreeMap;
@@ -29,7 +31,6 @@ enum Chosen {
 /// Refuses a label that names no ports, or ports that cannot have what it is for.
 pub fn check(labels: &BTreeMap<String, String>) -> Result<(), Invalid> {
     chosen(labels, LOCAL_FIRST)?;
-    private::targets(labels.get(PRIVATE_PORTS)).map_err(Invalid)?;
     if let Some(Chosen::Some(ports)) = chosen(labels, PROXY_PROTOCOL)?
         && let Some((protocol, port)) = ports.iter().find(|(protocol, _)| protocol != "tcp")
     {
@@ -38,6 +39,37 @@ pub fn check(labels: &BTreeMap<String, String>) -> Result<(), Invalid> {
         ));
     }
     Ok(())
+}
+
+pub fn check_private(spec: &ServiceSpec) -> Result<(), Invalid> {
+    let targets = private::targets(spec.labels.get(PRIVATE_PORTS)).map_err(Invalid)?;
+    let ports = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
+    let ports = Vec::from_iter(ports.map(|port| (port.published_port, port.target_port)));
+    private::check(&targets, &ports).map_err(Invalid)
+}
+
+/// Completes another client's update of a stack's service, and returns a warning. `docker stack deploy` replaces all labels,
+/// and knows neither `x-shoal` nor the ports of databases.
+pub fn keep_private(old: &ServiceSpec, spec: &mut ServiceSpec) -> Option<String> {
+    let given = spec.labels.get(PRIVATE_PORTS);
+    if !old.labels.contains_key(STACK_LABEL)
+        || spec.labels.contains_key(STACK_REVISION)
+        || given.is_some_and(|value| value == private::NONE)
+    {
+        return None;
+    }
+    let given = private::targets(given).ok()?;
+    let mut kept = &private::targets(old.labels.get(PRIVATE_PORTS)).ok()? - &given;
+    let ports = || spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
+    kept.retain(|target| ports().any(|port| port.target_port == *target));
+    kept.first()?;
+    spec.labels
+        .insert(PRIVATE_PORTS.into(), private::label(&(&given | &kept)));
+    Some(format!(
+        "these ports stay private, although this version does not list them: {}; to open them, set the label {PRIVATE_PORTS}={}",
+        private::label(&kept),
+        private::NONE
+    ))
 }
 
 /// Those of `ports` that the label names, by protocol and published port. A label that cannot be read names none.
@@ -112,6 +144,38 @@ mod tests {
 
     fn labels(label: &str, value: &str) -> BTreeMap<String, String> {
         [(label.to_owned(), value.to_owned())].into()
+    }
+
+    fn published(private: &[&str]) -> ServiceSpec {
+        let ports = r#"{"Ports": [{"TargetPort": 5432, "PublishedPort": 15432}, {"TargetPort": 80, "PublishedPort": 81}]}"#;
+        let mut spec = ServiceSpec {
+            labels: labels(STACK_LABEL, "shop"),
+            endpoint_spec: serde_json::from_str(ports).unwrap(),
+            ..ServiceSpec::default()
+        };
+        spec.labels
+            .extend(private.iter().flat_map(|value| labels(PRIVATE_PORTS, value)));
+        spec
+    }
+
+    #[test]
+    fn another_client_opens_a_private_port_only_on_purpose() {
+        let old = published(&["80,5432,6379"]);
+        for (given, stored) in [(&[][..], "80,5432"), (&["80"], "80,5432"), (&["none"], "none")] {
+            let mut spec = published(given);
+            assert_eq!(keep_private(&old, &mut spec).is_some(), stored != "none");
+            assert_eq!(spec.labels[PRIVATE_PORTS], stored);
+        }
+        let mut own = published(&[]);
+        own.labels.extend(labels(STACK_REVISION, "2"));
+        assert_eq!(keep_private(&old, &mut own), None);
+    }
+
+    #[test]
+    fn a_private_port_is_not_named_by_its_published_number() {
+        assert!(check_private(&published(&["80,6379"])).is_ok());
+        let Invalid(why) = check_private(&published(&["81"])).unwrap_err();
+        assert!(why.ends_with("write 80 instead of 81"), "{why}");
     }
 
     #[test]

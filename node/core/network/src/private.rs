@@ -6,6 +6,14 @@ use shoal_api_types::labels::PRIVATE_PORTS;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+/// The label's value that opens all ports on purpose.
+pub const NONE: &str = "none";
+
+/// The default ports of databases and caches.
+pub const DATABASES: [u16; 15] = [
+    1433, 1521, 2181, 2379, 3306, 5432, 5984, 6379, 6432, 7687, 9042, 9200, 11211, 26257, 27017,
+];
+
 const fn v4(first: u8, second: u8, prefix: u8) -> IpNet {
     IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(first, second, 0, 0)), prefix)
 }
@@ -50,13 +58,29 @@ impl PrivatePorts {
 
 /// Reads the container's ports from the value of the label [`PRIVATE_PORTS`].
 pub fn targets(label: Option<&String>) -> Result<BTreeSet<u16>, String> {
-    let Some(value) = label else {
+    let Some(value) = label.filter(|value| *value != NONE) else {
         return Ok(BTreeSet::new());
     };
     let number = |item: &str| item.trim().parse().ok().filter(|port| *port > 0);
     value.split(',').map(number).collect::<Option<_>>().ok_or_else(|| {
         format!("invalid label {PRIVATE_PORTS}={value:.50}: it should be the container's ports, such as 5432,6379")
     })
+}
+
+/// The label's value for these ports.
+pub fn label(targets: &BTreeSet<u16>) -> String {
+    Vec::from_iter(targets.iter().map(u16::to_string)).join(",")
+}
+
+/// Refuses a number that is only the host's side of one of `ports`, and so protects nothing. Each is the host's and the container's port.
+pub fn check(targets: &BTreeSet<u16>, ports: &[(u16, u16)]) -> Result<(), String> {
+    let is_mistaken = |port: &u16| targets.contains(port) && ports.iter().all(|(_, target)| target != port);
+    match ports.iter().find(|(published, _)| is_mistaken(published)) {
+        Some((published, target)) => Err(format!(
+            "invalid label {PRIVATE_PORTS}: it lists the container's ports, so write {target} instead of {published}"
+        )),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]

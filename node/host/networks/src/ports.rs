@@ -5,6 +5,7 @@ use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::labels::PRIVATE_PORTS;
 use shoal_node_core_host::ports;
+use shoal_node_core_host::task::TASK_ID;
 use shoal_node_core_network::netplan::{Mode, Protocol};
 use shoal_node_core_network::private;
 use shoal_node_drivers_network::{HostPort, Ports};
@@ -92,7 +93,14 @@ pub(crate) fn wanted_ports(c: EndpointRequest<'_>) -> Result<Vec<Wanted>> {
 
 /// The container's ports that only private addresses may reach.
 pub(crate) fn private_targets(c: EndpointRequest<'_>) -> Result<BTreeSet<u16>> {
-    private::targets(c.config.labels.get(PRIVATE_PORTS)).map_err(Error::invalid)
+    let targets = private::targets(c.config.labels.get(PRIVATE_PORTS)).map_err(Error::invalid)?;
+    // A task's container has only those of its service's ports that are in host mode.
+    if !targets.is_empty() && !c.config.labels.contains_key(TASK_ID) {
+        let ports = wanted_ports(c)?.into_iter();
+        let ports = Vec::from_iter(ports.map(|(target, _, _, published, _)| (published, target)));
+        private::check(&targets, &ports).map_err(Error::invalid)?;
+    }
+    Ok(targets)
 }
 
 /// Refuses ports whose `sockets` would leave the daemon without file descriptors, before any is opened.

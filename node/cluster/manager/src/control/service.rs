@@ -113,6 +113,9 @@ impl Services for Control {
         let is_chosen = options.end_protection || options.as_rollback || options.rollback == "previous";
         if let Some(old) = old.as_ref().filter(|_| !is_chosen) {
             kept.extend(ingress::guards::keep(&old.spec, &mut spec).map_err(|why| invalid_argument(&why))?);
+            kept.extend(shoal_node_core_cluster::port_options::keep_private(
+                &old.spec, &mut spec,
+            ));
         }
         if let Some(previous) = &mut previous {
             take_confirmation(&spec, previous);

@@ -17,6 +17,7 @@ const MEMORY_MIN: i64 = 4 << 20;
 pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     service_name(&spec.name)?;
     port_options::check(&spec.labels)?;
+    port_options::check_private(spec)?;
     if let Some(label) = spec
         .labels
         .keys()

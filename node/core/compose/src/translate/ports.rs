@@ -11,10 +11,6 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
-/// The default ports of databases and caches.
-const DATABASES: [u16; 15] = [
-    1433, 1521, 2181, 2379, 3306, 5432, 5984, 6379, 6432, 7687, 9042, 9200, 11211, 26257, 27017,
-];
 
 /// An entry of `ports`.
 pub(super) struct Port {
@@ -41,8 +37,7 @@ pub(super) fn translate(
     if let Ok(mut targets) = private::targets(spec.labels.get(PRIVATE_PORTS)) {
         targets.extend(databases(&given));
         if !targets.is_empty() {
-            let targets = Vec::from_iter(targets.iter().map(u16::to_string));
-            spec.labels.insert(PRIVATE_PORTS.into(), targets.join(","));
+            spec.labels.insert(PRIVATE_PORTS.into(), private::label(&targets));
         }
     }
     let mut ports = Vec::new();
@@ -107,7 +102,7 @@ fn databases(ports: &[Port]) -> BTreeSet<u16> {
     };
     let opened = targets(|address| address.is_some_and(|address| !private::is_private(address)));
     let mut plain = targets(|address| address.is_none());
-    plain.retain(|target| DATABASES.contains(target) && !opened.contains(target));
+    plain.retain(|target| private::DATABASES.contains(target) && !opened.contains(target));
     plain
 }
 
