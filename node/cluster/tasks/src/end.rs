@@ -73,7 +73,7 @@ async fn stop_unhealthy(
     task: &Task,
     container: &ContainerInspect,
 ) -> Result<(), TaskError> {
-    let seconds = task::unhealthy::stop_timeout(task, health::writes_data(task, container));
+    let seconds = task::unhealthy::stop_timeout(task, health::may_be_database(task, container));
     let options = StopContainer {
         signal: None,
         timeout: Some(seconds),

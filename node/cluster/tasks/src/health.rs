@@ -8,7 +8,7 @@ use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::event::EventMessage;
 use shoal_node_agent::TaskError;
-use shoal_node_core_host::task::{start, unhealthy, volumes};
+use shoal_node_core_host::task::{start, unhealthy, unpublished_ports, volumes};
 use shoal_raft_objects::Task;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,8 +24,10 @@ pub fn is_checked(container: &ContainerInspect) -> bool {
     health.is_some_and(|health| !matches!(health.status.as_str(), "" | "none"))
 }
 
-pub fn writes_data(task: &Task, container: &ContainerInspect) -> bool {
-    volumes::writes_data(task, &status_of(task, container))
+pub fn may_be_database(task: &Task, container: &ContainerInspect) -> bool {
+    let writes_data = volumes::writes_data(task, &status_of(task, container));
+    let declared = unpublished_ports::declared(container).unwrap_or_default();
+    unhealthy::may_be_database(task, writes_data, &declared)
 }
 
 /// Subscribes; must come before the first look, so that nothing is missed.
@@ -53,9 +55,9 @@ pub async fn await_healthy(
     let mut is_reported = false;
     loop {
         let container = containers.inspect(&name, false).await.map_err(fatal)?;
-        let (writes_data, state) = (writes_data(task, &container), container.state);
+        let (is_database, state) = (may_be_database(task, &container), container.state);
         let age = state.started_at.system_time().and_then(|at| at.elapsed().ok());
-        if let Some(verdict) = start::judge(task, writes_data, &state, age.unwrap_or_default()) {
+        if let Some(verdict) = start::judge(task, is_database, &state, age.unwrap_or_default()) {
             return verdict.map_err(TaskError::Fatal);
         }
         // Once, because each check's output may differ, and each report is a write of the managers.
@@ -82,7 +84,7 @@ pub async fn await_unhealthy(system: &dyn System, containers: &dyn Containers, t
         let health = container.state.health.as_ref();
         let is_unhealthy = container.state.running && health.is_some_and(|h| h.status == "unhealthy");
         since = is_unhealthy.then(|| since.unwrap_or_else(Instant::now));
-        let allowed = since.and_then(|_| unhealthy::recovery_time(task, writes_data(task, &container)));
+        let allowed = since.and_then(|_| unhealthy::recovery_time(task, may_be_database(task, &container)));
         let left = allowed
             .zip(since)
             .map(|(time, since)| time.saturating_sub(since.elapsed()));

@@ -1,6 +1,5 @@
 //! How long a task may take to start, and what its health means until then.
 
-use super::unhealthy::may_be_database;
 use shoal_api_types::container::{Health, State};
 use shoal_api_types::durations;
 use shoal_api_types::labels::{PROGRESS_DEADLINE, ServiceOptions};
@@ -49,7 +48,7 @@ pub fn exit_error(code: impl Into<i64>, error: Option<String>) -> String {
 }
 
 /// Judges a started container that has run for `age` and was not healthy so far. `None` means to keep waiting.
-pub fn judge(task: &Task, writes_data: bool, state: &State, age: Duration) -> Option<Result<(), String>> {
+pub fn judge(task: &Task, is_database: bool, state: &State, age: Duration) -> Option<Result<(), String>> {
     let Some(health) = state.health.as_ref() else {
         return Some(Ok(()));
     };
@@ -66,9 +65,7 @@ pub fn judge(task: &Task, writes_data: bool, state: &State, age: Duration) -> Op
         ("unhealthy", false, 0) => Some(Err(UNHEALTHY.into())),
         (_, false, code) => Some(Err(exit_error(code, None))),
         // A database may be in its crash recovery.
-        ("unhealthy", ..) if !is_compose && (is_job || !may_be_database(task, writes_data)) => {
-            Some(Err(UNHEALTHY.into()))
-        }
+        ("unhealthy", ..) if !is_compose && (is_job || !is_database) => Some(Err(UNHEALTHY.into())),
         ("unhealthy", ..) if !is_job => {
             let limit = health_deadline(task, health);
             (!limit.is_zero() && age >= limit).then(|| {

@@ -14,9 +14,9 @@ use std::net::SocketAddr;
 pub const IF_SERVER: &str = "stack.start-first-if-server";
 /// The defaults of databases, caches and brokers, whose clients two instances would divide.
 #[rustfmt::skip]
-const STORES: [u16; 23] = [
+const STORES: [u16; 24] = [
     1433, 1521, 1883, 2181, 2379, 3306, 4150, 4222, 5432, 5672, 5701, 5984, 6379, 7687, 7700, 8123, 9042, 9092, 9200, 11211,
-    11300, 27017, 61616,
+    11300, 26257, 27017, 61616,
 ];
 /// From here on, the kernel picks a port for a program that asks for any.
 const RANDOM_FIRST: u16 = 32768;
