@@ -84,6 +84,8 @@ pub const STACK_REVISION: &str = "shoal.stack.revision";
 /// Marks routes that the Compose file has outside of `deploy.labels`. Without the prefix, because release 0.4 warns of unknown labels.
 pub const STACK_OWN_ROUTES: &str = "stack.own-routes";
 pub const STACK_DATA_NODE: &str = "shoal.stack.data-node";
+/// Service and its containers: the names of its stack's other services, with commas between them.
+pub const STACK_NAMES: &str = "shoal.stack.names";
 /// Job: the name of the service whose `pre_start` step it is.
 pub const PRE_START: &str = "shoal.stack.pre-start";
 pub const NODE_NETWORKS: &str = "shoal.node-networks";

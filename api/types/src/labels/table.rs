@@ -181,6 +181,8 @@ pub const ALL: &[Label] = &[
         "the deploy that last changed it, for [`stack rollback`](../deploy/rollbacks.md)"),
     row(STACK_DATA_NODE, SERVICE, StackState, Deployer, ANY_BUILD,
         "the stack's `--data-node`, for later deploys"),
+    row(STACK_NAMES, SERVICE_OR_CONTAINER, StackState, Deployer, ANY_BUILD,
+        "the names that [never mean another stack's service](../reference/networks.md#service-discovery-and-dns)"),
     row(PRE_START, SERVICE, StackState, Deployer, ANY_BUILD,
         "the service whose [`pre_start` step](../reference/compose.md#lifecycle-hooks) this job is"),
     row(OWN_NAME, &[Place::Container], Internal, Admin, ANY_BUILD,

@@ -27,6 +27,7 @@ mod names;
 pub mod namesake;
 pub mod one_off;
 mod order;
+mod own_names;
 mod placement;
 mod plan;
 pub mod progress;

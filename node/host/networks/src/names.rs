@@ -7,7 +7,7 @@ use crate::table::NetworkTable;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use shoal_api_types::event::STACK;
-use shoal_api_types::labels::OWN_NAME;
+use shoal_api_types::labels::{OWN_NAME, STACK_NAMES};
 use shoal_node_core_network::dns::{self, Answer, Link, OwnNames, View, Zone};
 use shoal_node_core_network::resolvconf::{self, Overrides, Server};
 use shoal_node_drivers_network::Names;
@@ -77,6 +77,7 @@ pub(crate) struct LookupRules {
     links: Vec<Link>,
     own: Vec<OwnNames>,
     scope: Option<String>,
+    reserved: String,
     forwards: bool,
 }
 
@@ -101,6 +102,7 @@ impl Names for ResolverView {
             links: &seen.rules.links,
             own: &seen.rules.own,
             scope: seen.rules.scope.as_deref(),
+            reserved: &seen.rules.reserved,
             forwards: seen.rules.forwards,
         };
         dns::answer(message, &view, self.rotation.next(message), over_tcp)
@@ -232,6 +234,12 @@ impl NetworkTable {
             links,
             own,
             scope: scope(container).map(str::to_owned),
+            reserved: container
+                .config
+                .labels
+                .get(STACK_NAMES)
+                .cloned()
+                .unwrap_or_default(),
             // Custom servers may be on an internal network; they are queried from inside the container.
             forwards: endpoints.iter().any(|e| !e.internal) || !container.host.dns.is_empty(),
         };

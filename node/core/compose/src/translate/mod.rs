@@ -135,6 +135,7 @@ pub fn translate(
     mounts::read_declared(&project);
     notes::add(&project, &stack.services);
     ports::add_notes(&project, &services);
+    crate::own_names::label(&mut stack);
     crate::subnets::size(&mut stack, nodes.len());
     if let Err(cycle) = sort_by_dependencies(&mut stack.services, |service| &service.spec)
         && let Some(first) = stack

@@ -4,7 +4,7 @@ use super::template::Context;
 use super::{addresses, container_spec, generic, host_config::host_config, run_options, shared_network};
 use crate::ports;
 use shoal_api_types::container::{Config, CreateRequest, HostConfig, PortBinding};
-use shoal_api_types::labels::{EXPOSE, OWN_NAME, PRIVATE_PORTS, ServiceOptions};
+use shoal_api_types::labels::{EXPOSE, OWN_NAME, PRIVATE_PORTS, STACK_NAMES, ServiceOptions};
 use shoal_api_types::limits::EXPOSED_PORTS;
 use shoal_api_types::network::{EndpointIpamConfig, EndpointSettings};
 use shoal_api_types::{Dict, Empty, Slice};
@@ -157,6 +157,9 @@ fn labels(task: &Task, own: BTreeMap<String, String>) -> Dict<String> {
     labels.insert("com.docker.swarm.node.id", task.node_id.to_string());
     if ServiceOptions::of(&task.service.labels).compose {
         labels.insert(OWN_NAME, task.service.name.clone());
+    }
+    if let Some(names) = task.service.labels.get(STACK_NAMES) {
+        labels.insert(STACK_NAMES, names.clone());
     }
     if let Some(ports) = task.service.labels.get(PRIVATE_PORTS)
         && task.ports.iter().any(|port| port.publish_mode == "host")

@@ -18,6 +18,8 @@ pub struct View<'a> {
     pub own: &'a [OwnNames],
     /// Its stack or Compose project, whose names hide equal ones of others on all networks.
     pub scope: Option<&'a str>,
+    /// Names that belong to the scope even while it has no such service, with commas between them.
+    pub reserved: &'a str,
     /// Whether it has a way to the outside at all.
     pub forwards: bool,
 }
@@ -108,7 +110,13 @@ fn look_up(query: &Query<'_>, view: &View<'_>, turn: usize) -> Option<(u8, Vec<I
     let is_link = links.any(|link| link.alias.eq_ignore_ascii_case(&query.name));
     let scope = view.scope.filter(|_| !is_link);
     let in_scope = scope.and_then(|scope| search(query, view, Some(scope), turn));
-    in_scope.or_else(|| search(query, view, None, turn))
+    in_scope.or_else(|| {
+        let name = query.name.strip_prefix("tasks.").unwrap_or(&query.name);
+        match !is_link && view.reserved.split(',').any(|own| own.eq_ignore_ascii_case(name)) {
+            true => Some((RCODE_NO_SUCH_NAME, Vec::new())),
+            false => search(query, view, None, turn),
+        }
+    })
 }
 
 fn find(zone: &Zone, scope: Option<&str>, name: &str) -> Option<Vec<IpAddr>> {
@@ -218,6 +226,7 @@ mod tests {
             name: "c1".into(),
         }];
         let view = View {
+            reserved: "",
             zones,
             links: &links,
             own: &[],
@@ -265,6 +274,7 @@ mod tests {
         }];
         let find = |zone: &Zone, name: &str| {
             let view = View {
+                reserved: "",
                 zones: &[zone],
                 links: &[],
                 own: &own,
@@ -297,6 +307,7 @@ mod tests {
             replica: "shop_web.1.".into(),
         }];
         let view = View {
+            reserved: "",
             zones: &[&shared, &private],
             links: &[],
             own: &own,
@@ -352,6 +363,7 @@ mod tests {
     fn addresses_have_names_with_their_network() {
         let zone = zone();
         let view = View {
+            reserved: "",
             zones: &[&zone],
             links: &[],
             own: &[],

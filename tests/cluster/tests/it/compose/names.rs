@@ -87,3 +87,31 @@ fn a_compose_projects_names_mean_its_own_containers() {
         });
     }
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_name_never_means_another_stack_while_its_service_does_not_exist() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    host.docker_ok(&["network", "create", "-d", "overlay", "common"]);
+    project(host, "blog", BLOG).expect(DEPLOY, 0, &[]);
+    // Services are written in the order of their names.
+    let idle = (0..60).map(|number| format!("  idle{number}: {{<<: *server, deploy: {{replicas: 0}}}}\n"));
+    let services = format!(
+        "  app: {{<<: *server, networks: [default, common], \
+           command: 'sh -c \"until wget -qO- -T1 http://redis/; do sleep 0.1; done 2>&-; exec sleep 999\"'}}\n\
+         {}  redis: *server",
+        String::from_iter(idle)
+    );
+    project(host, "shop", &services).expect(DEPLOY, 0, &[]);
+    let app = host.docker_ok(&["ps", "-q", "--filter", "name=shop_app"]);
+    let first = eventually("a response", LIMIT, || {
+        Some(host.docker_ok(&["logs", &app])).filter(|logs| !logs.is_empty())
+    });
+    assert_eq!(first, "shop");
+    host.docker_ok(&["service", "rm", "shop_redis"]);
+    eventually("the name is gone", LIMIT, || {
+        reached(host, &app, "redis").is_empty().then_some(())
+    });
+    assert_eq!(reached(host, &app, "auth"), ["blog"]);
+}
