@@ -42,6 +42,7 @@ pub mod selection;
 mod stack;
 mod subnets;
 mod succession;
+mod traefik_ports;
 mod translate;
 pub mod undo;
 pub mod unset;

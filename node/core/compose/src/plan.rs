@@ -151,6 +151,7 @@ fn make<'a>(
         crate::routes::check(stack, &plan, cluster),
         crate::name_clashes::check(stack, &plan, cluster),
         crate::subnets::check(stack, &plan, cluster, tasks),
+        crate::traefik_ports::check(&plan),
         selection::check(stack, &plan, cluster),
     ] {
         plan.findings.refusals.extend(found.refusals);

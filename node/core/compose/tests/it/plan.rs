@@ -459,3 +459,25 @@ fn another_owner_restarts_only_for_a_private_file() {
         );
     }
 }
+
+#[test]
+fn traefiks_port_does_not_change_together_with_the_tasks() {
+    let file = |image: &str, port: u16| {
+        let labels =
+            format!("traefik.enable: 'true', traefik.http.services.a.loadbalancer.server.port: '{port}'");
+        format!("a: {{image: {image}, deploy: {{labels: {{{labels}}}}}}}")
+    };
+    let mut cluster = cluster();
+    deploy(&mut cluster, &file("i", 80), 1);
+    for (image, port, is_stopped, refusals) in [
+        ("j", 81, false, 1),
+        ("j", 80, false, 0),
+        ("i", 81, false, 0),
+        ("j", 81, true, 0),
+    ] {
+        cluster.services[0].stopped = is_stopped;
+        let stack = stack(&file(image, port));
+        let findings = shoal_node_core_compose::plan(&stack, &cluster, &[], false).findings;
+        assert_eq!(findings.refusals.len(), refusals, "{image} {port}");
+    }
+}
