@@ -27,6 +27,7 @@ impl Scope {
         let is_safe = match path {
             _ if has(READING_VERBS, path.last()) => true,
             ["backup", "recover"] => false,
+            ["container", "exec"] if names.first().is_some_and(|name| is_replica(name)) => true,
             ["node", _] => !names.contains(&"self"),
             [
                 "container",
@@ -44,6 +45,12 @@ impl Scope {
         };
         if is_safe { Scope::AnyManager } else { Scope::Home }
     }
+}
+
+/// As in `shop_db.1`.
+fn is_replica(name: &str) -> bool {
+    name.rsplit_once('.')
+        .is_some_and(|(_, slot)| slot.parse::<u64>().is_ok())
 }
 
 /// An id, or the name of a task's container, means the same container on every node.
@@ -77,6 +84,7 @@ mod tests {
                 "db.1.abcdefghijklmnopqrstuvwxy",
                 Scope::AnyManager,
             ),
+            ("container exec", "shop_db.1", Scope::AnyManager),
             ("node rm", "node1", Scope::AnyManager),
             ("service promote", "db", Scope::AnyManager),
             ("volume ls", "x", Scope::AnyManager),
