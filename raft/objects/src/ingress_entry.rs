@@ -44,6 +44,9 @@ pub struct SettingsEntry {
     pub public_https_port: Option<u16>,
     /// The HTTP ports of some other nodes' proxies.
     pub peers: Vec<SocketAddr>,
+    /// The same of nodes that the cluster has lost, at each address that may still reach them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub absent: Vec<SocketAddr>,
     /// In CIDR notation.
     pub trusted_proxies: Vec<String>,
     pub access_log: AccessLog,

@@ -157,6 +157,7 @@ fn settings(state: &State, node: &NodeId) -> Option<SettingsEntry> {
         https_port: settings.https_port,
         public_https_port: Some(settings.visitors_https_port()),
         peers: crate::peers::of(state, settings, node),
+        absent: crate::peers::absent(state, settings, node),
         trusted_proxies: settings.trusted_proxies.clone(),
         access_log: settings.access_log,
     })

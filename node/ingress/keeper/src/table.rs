@@ -89,6 +89,7 @@ fn proxy_settings(entry: &SettingsEntry) -> Settings {
     Settings {
         https_port: entry.public_https_port.unwrap_or(entry.https_port),
         peers: entry.peers.clone(),
+        absent: entry.absent.clone(),
         trusted_proxies: entry.trusted_proxies.clone(),
         access_log: match entry.access_log {
             AccessLog::Off => protocol::AccessLog::Off,

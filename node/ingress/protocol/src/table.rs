@@ -37,6 +37,8 @@ pub struct Settings {
     pub access_log: AccessLog,
     /// The HTTP ports of some other nodes' proxies.
     pub peers: Vec<SocketAddr>,
+    /// The same of nodes that the cluster has lost, at each address that may still reach them.
+    pub absent: Vec<SocketAddr>,
     /// `None` selects the proxy's own defaults. Tests lower them.
     pub limits: Option<Limits>,
 }

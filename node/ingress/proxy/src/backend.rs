@@ -56,6 +56,8 @@ pub struct Backend {
     failing: AtomicBool,
     /// When that began, if it accepts the requests that it fails; otherwise 0.
     errors_since_ms: AtomicU64,
+    /// The last second in which most of its visitors' requests succeeded; 0 before the first.
+    served_ms: AtomicU64,
     /// By class, the most recently used last.
     idle: PerWorker<[Vec<Connection>; 3]>,
 }
@@ -114,6 +116,7 @@ impl Backend {
             avoided_until_ms: 0.into(),
             failing: false.into(),
             errors_since_ms: 0.into(),
+            served_ms: 0.into(),
             idle: PerWorker::default(),
         }
     }
@@ -135,6 +138,11 @@ impl Backend {
         Some(self.errors_since_ms.load(Relaxed)).filter(|since| *since != 0)
     }
 
+    pub fn has_served_within(&self, ms: u64) -> bool {
+        let served = self.served_ms.load(Relaxed);
+        served != 0 && now_ms() < served + ms
+    }
+
     pub fn set_failing(&self, fault: Option<Fault>) {
         self.failing.store(fault.is_some(), Relaxed);
         let has_errors = fault.is_some_and(|fault| !fault.is_of_connect());
@@ -154,6 +162,9 @@ impl Backend {
         let mut seen = parts.fold(Seen::default(), Seen::merge);
         let waiting = self.waiting.all().map(|part| Arc::strong_count(&part) as u32 - 1);
         seen.waiting = waiting.sum();
+        if seen.good > seen.failed {
+            self.served_ms.store(now_ms(), Relaxed);
+        }
         seen
     }
 

@@ -164,6 +164,39 @@ fn visitors_leave_a_replica_that_is_cut_off_from_its_database() {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn visitors_follow_the_database_to_a_node_that_is_cut_off() {
+    let s = Scene::new(1);
+    let (manager, all) = (&s.c.hosts[0], [0, 1, 2]);
+    let node = ok(&s.c.hosts[2], "info -f {{.Swarm.NodeID}}");
+    ok(manager, "network create -d overlay back");
+    ok(
+        manager,
+        &format!(
+            "service create -d --no-resolve-image --stop-signal KILL --name db --network back --constraint node.id=={} {IMAGE} httpd -f -h /www",
+            node.trim()
+        ),
+    );
+    s.deploy_application(
+        "web",
+        "--network back --mode global",
+        "timeout 1 wget -O- http://db/",
+    );
+    let table =
+        "table inet cut { chain cut { type filter hook prerouting priority -500; udp dport 4789 drop; }; }";
+    run_ok(s.c.hosts[2].command("nft").arg(table));
+    let since = Instant::now();
+    eventually("the first node sends visitors on", LIMIT, || {
+        s.visit("web", &[2]);
+        s.visit("web", &[1, 2]);
+        s.visit("web", &all)
+    });
+    println!("web was served after {:?}", since.elapsed());
+    run_ok(s.c.hosts[2].command("nft").arg("delete table inet cut"));
+    s.await_page("web", 0);
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_replica_that_fails_most_requests_is_listed_and_gets_a_spare_during_a_hold() {
     let mut s = Scene::new(1);
     s.deploy_application("web", "--constraint node.role==worker", "[ ! -e /broken ]");

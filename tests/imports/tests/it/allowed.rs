@@ -450,7 +450,13 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-core-ingress",
-        &["api-types", "raft-objects", "raft-store", "node-core-cluster"],
+        &[
+            "api-types",
+            "raft-objects",
+            "raft-store",
+            "node-core-cluster",
+            "node-core-network",
+        ],
     ),
     ("node-core-schedule", &["api-types"]),
     ("node-core-plugin", &["api-types", "node-core-host"]),

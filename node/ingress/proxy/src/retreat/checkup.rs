@@ -21,17 +21,17 @@ const ROUTE_QUERY: &str = "route=";
 const STRICT_QUERY: &str = "strict";
 const CURRENT: &str = "route served\n";
 const DETACHED: &str = "route served, but out of touch\n";
+const VISITED: &str = "route served to visitors, but out of touch\n";
+/// Shorter than a failure takes to begin, so that the success is later than the cause of the asker's failure.
+const VISITED_WITHIN_MS: u64 = 5_000;
 const RESPONSE_BYTES_MAX: u64 = 1024;
 
 /// Anybody can ask, and each question opens connections.
 static QUESTIONS: Semaphore = Semaphore::const_new(16);
 
 pub enum Question {
-    Node {
-        is_strict: bool,
-    },
-    /// With its tasks.
-    Route(reach::Tasks),
+    Node { is_strict: bool },
+    Route { tasks: reach::Tasks, is_visited: bool },
 }
 
 /// A name with a route keeps all its paths. Some load balancers send no name at all.
@@ -51,9 +51,12 @@ pub fn question(table: &Table, head: &Parts) -> Option<Question> {
     let route = percent_decode_str(route).decode_utf8_lossy();
     let (name, path) = route.split_at(route.find('/').unwrap_or(route.len()));
     let route = table.host(name).and_then(|host| host.route(path).ok());
-    Some(Question::Route(
-        route.map(|route| reach::tasks(route, 0)).unwrap_or_default(),
-    ))
+    let is_visited = route.is_some_and(|route| {
+        let mut backends = route.backends.all();
+        backends.any(|backend| backend.has_served_within(VISITED_WITHIN_MS))
+    });
+    let tasks = route.map(|route| reach::tasks(route, 0)).unwrap_or_default();
+    Some(Question::Route { tasks, is_visited })
 }
 
 pub async fn answer(shared: &Shared, question: Question) -> (StatusCode, String) {
@@ -67,9 +70,10 @@ pub async fn answer(shared: &Shared, question: Question) -> (StatusCode, String)
                 "this node cannot reach some services: use another\n",
             ),
         },
-        Question::Route(tasks) => {
+        Question::Route { tasks, is_visited } => {
             let _turn = QUESTIONS.acquire().await;
             match reach::of(&tasks).await {
+                Reach::Accepted if shared.gate.is_detached() && is_visited => (StatusCode::OK, VISITED),
                 Reach::Accepted if shared.gate.is_detached() => (StatusCode::OK, DETACHED),
                 Reach::Accepted => (StatusCode::OK, CURRENT),
                 _ => (StatusCode::NOT_FOUND, "route not served\n"),
@@ -88,6 +92,7 @@ pub(super) async fn ask(peer: SocketAddr, route: &str) -> Peer {
     };
     match tokio::time::timeout(2 * CONNECT_TIMEOUT, converse(stream, route)).await {
         Ok(Ok(response)) if response.ends_with(CURRENT) => Peer::Current,
+        Ok(Ok(response)) if response.ends_with(VISITED) => Peer::Visited,
         Ok(Ok(response)) if response.ends_with(DETACHED) => Peer::Detached,
         _ => Peer::Useless,
     }

@@ -15,6 +15,13 @@ use std::sync::{Arc, Weak};
 /// Without a request for this long, the daemon is down or hangs.
 const DAEMON_SILENCE_MS: u64 = 5_000;
 
+/// This node's side of a loss of contact. A database may be on either.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Side {
+    Detached,
+    Current,
+}
+
 #[derive(Default)]
 pub struct Gate(Mutex<State>);
 
@@ -24,6 +31,7 @@ struct State {
     /// Those that are open.
     listeners: Vec<Weak<OwnedFd>>,
     peers: Vec<SocketAddr>,
+    absent: Vec<SocketAddr>,
     detached: bool,
     heard_ms: u64,
 }
@@ -39,6 +47,7 @@ impl Gate {
             state.detached = update.detached.unwrap_or(state.detached);
             if let Some(settings) = &update.settings {
                 state.peers.clone_from(&settings.peers);
+                state.absent.clone_from(&settings.absent);
             }
         }
     }
@@ -64,8 +73,21 @@ impl Gate {
         Ok(true)
     }
 
-    pub(super) fn peers(&self) -> Vec<SocketAddr> {
-        self.0.lock().peers.clone()
+    /// `None` while all nodes are in touch.
+    pub(super) fn side(&self) -> Option<Side> {
+        match self.is_detached() {
+            true => Some(Side::Detached),
+            false => (!self.0.lock().absent.is_empty()).then_some(Side::Current),
+        }
+    }
+
+    /// The proxies that may be on the other side.
+    pub(super) fn peers(&self, side: Side) -> Vec<SocketAddr> {
+        let state = self.0.lock();
+        match side {
+            Side::Detached => state.peers.clone(),
+            Side::Current => state.absent.clone(),
+        }
     }
 
     pub(super) fn stance(&self) -> Stance {

@@ -1,4 +1,4 @@
-//! Moves visitors to another node while this proxy's table is outdated and no task in its reach serves their site.
+//! Moves visitors to another node while nodes are out of touch and no task in this proxy's reach serves their site.
 //!
 //! Clients try a name's next address only when a connect fails, so the proxy closes its ports. That hits all sites, which is
 //! why it first asks other proxies, and closes them only briefly while it serves any site.

@@ -1,6 +1,7 @@
-//! While the table may be outdated, gathers the facts for the verdict on each service that has visitors.
+//! While this node or another is out of touch, gathers the facts for the verdict on each service that has visitors.
 
-use super::verdict::{self, Failure, Reach, Stance};
+use super::gate::Side;
+use super::verdict::{self, Failure, Peer, Reach, Stance};
 use super::{checkup, reach};
 use crate::service::Service;
 use crate::shared::{Shared, now_ms};
@@ -36,7 +37,7 @@ impl Site {
     }
 
     /// `None` if this proxy serves it.
-    async fn examine(&self, peers: &[SocketAddr]) -> Option<Failure> {
+    async fn examine(&self, peers: &[SocketAddr], side: Side) -> Option<Failure> {
         let mut asked = pin!(maybe_done(join_all(
             peers.iter().map(|peer| checkup::ask(*peer, &self.route))
         )));
@@ -50,7 +51,9 @@ impl Site {
             return None;
         }
         asked.as_mut().await;
-        let peers = asked.take_output()?;
+        let mut peers = asked.take_output()?;
+        // A node that the cluster has lost is most likely dead, and its replica may only seem to work for want of visitors.
+        peers.retain(|peer| side == Side::Detached || *peer == Peer::Visited);
         Some(Failure { reach, peers })
     }
 }
@@ -71,42 +74,47 @@ pub async fn run(shared: &'static Shared) {
         stranded: Vec::new(),
         witness: String::new(),
     };
-    let until_detached = async |wanted| {
-        while shared.gate.is_detached() != wanted {
+    let until_changed = async |side| {
+        while shared.gate.side() == side {
             sleep(CHECK_INTERVAL).await;
         }
     };
     loop {
-        until_detached(true).await;
+        until_changed(None).await;
+        let Some(side) = shared.gate.side() else { continue };
         survey.since_ms = now_ms().saturating_sub(CUT_NOTICED_MS);
         tokio::select! {
-            () = until_detached(false) => {}
-            () = survey.repeat() => {}
+            () = until_changed(Some(side)) => {}
+            () = survey.repeat(side) => {}
         }
         survey.conclude(Stance::Serving, Vec::new());
     }
 }
 
 impl Survey {
-    async fn repeat(&mut self) {
+    async fn repeat(&mut self, side: Side) {
         loop {
-            self.round().await;
+            self.round(side).await;
             sleep(ROUND_PAUSE).await;
         }
     }
 
-    async fn round(&mut self) {
-        let peers = self.shared.gate.peers();
+    async fn round(&mut self, side: Side) {
+        let peers = self.shared.gate.peers(side);
         if peers.is_empty() {
             return self.conclude(Stance::Serving, Vec::new());
         }
         let mut visited = self.sites();
+        // A node may be down for weeks, during which working sites get no extra connections.
+        if side == Side::Current && !visited.iter().any(|site| reach::has_failing(&site.tasks)) {
+            return self.conclude(Stance::Serving, Vec::new());
+        }
         // Those that are stranded have no visitors while the ports are closed.
         visited.sort_by_cached_key(|site| (!site.service.is_stranded(), !site.has_visitors()));
         let wanted = |site: &&Site| site.service.is_stranded() || site.has_visitors();
         let others = visited.split_off(visited.iter().take_while(wanted).take(SITES_MAX).count());
 
-        let examined = join_all(visited.iter().map(|site| site.examine(&peers))).await;
+        let examined = join_all(visited.iter().map(|site| site.examine(&peers, side))).await;
         let examined = visited.iter().zip(examined);
         let failed = Vec::from_iter(examined.filter_map(|(site, failure)| Some((site, failure?))));
         if failed.is_empty() {
@@ -169,7 +177,7 @@ impl Survey {
             let names = BTreeSet::from_iter(self.stranded.iter().map(|service| &*service.name));
             let names = Vec::from_iter(names).join(", ");
             let cause = format!(
-                "this node is out of touch with the cluster, and no task of {names}, or of a login service for it, serves its requests"
+                "nodes are out of touch with each other, and no task of {names}, or of a login service for it, serves this node's requests"
             );
             self.shared.log.notice(&match stance {
                 Stance::Serving => "no longer sending visitors to other nodes".into(),

@@ -23,6 +23,8 @@ pub enum Reach {
 pub enum Peer {
     /// It reaches a task that serves, and its table is current.
     Current,
+    /// It reaches a task that serves, and has just served visitors.
+    Visited,
     /// It reaches a task that serves.
     Detached,
     /// Its host responds, but it does not vouch for the route.
@@ -50,7 +52,7 @@ impl Failure {
     /// Whether its visitors should move on.
     pub fn is_stranded(&self, serves_others: bool) -> bool {
         match self.peers.iter().min() {
-            Some(Peer::Current | Peer::Detached) => true,
+            Some(Peer::Current | Peer::Visited | Peer::Detached) => true,
             None | Some(Peer::Useless) => false,
             // A node that is cut off cannot tell that from being the last one. Several nodes rarely fail at once, but one does.
             Some(Peer::Silent) => self.reach >= Reach::Failing && (self.peers.len() > 1 || !serves_others),
