@@ -123,9 +123,10 @@ pub struct Health {
 
 struct Second {
     at: u64,
-    share: f32,
+    good: u32,
+    failed: u32,
     /// Without the expected failures.
-    own_share: f32,
+    own_failed: u32,
     fault: Option<Fault>,
 }
 
@@ -180,11 +181,11 @@ impl Health {
         if self.window.len() == WINDOW {
             self.window.pop_front();
         }
-        let share = |failed: u32| failed as f32 / (failed + seen.good).max(1) as f32;
         self.window.push_back(Second {
             at: self.now,
-            share: share(seen.failed),
-            own_share: share(seen.failed - seen.expected),
+            good: seen.good,
+            failed: seen.failed,
+            own_failed: seen.failed - seen.expected,
             fault: seen.fault,
         });
     }
@@ -232,17 +233,40 @@ impl Health {
     /// The latest cause, if most requests fail.
     pub fn fault(&self) -> Option<Fault> {
         let latest = self.window.iter().rev().find_map(|second| second.fault);
-        latest.filter(|_| self.fails_most(|second| second.share))
+        latest.filter(|_| self.fails_most(|second| second.failed))
     }
 
     /// Whether most requests fail even without those that would fail on any task, so that visitors may be better off elsewhere.
     pub fn is_at_fault(&self) -> bool {
-        self.fails_most(|second| second.own_share)
+        self.fails_most(|second| second.own_failed)
     }
 
-    fn fails_most(&self, share: fn(&Second) -> f32) -> bool {
-        let shares = || self.window.iter().rev().map(share);
-        shares().sum::<f32>() > WINDOW as f32 / 2.0 && shares().take(RECOVERY).any(|share| share > 0.0)
+    fn fails_most(&self, failed: fn(&Second) -> u32) -> bool {
+        let seconds = || {
+            self.window
+                .iter()
+                .rev()
+                .map(|second| (failed(second) as f32, second.good as f32))
+        };
+        let ages = Vec::from_iter(
+            seconds()
+                .zip(0..)
+                .filter(|((failed, _), _)| *failed > 0.0)
+                .map(|(_, age)| age),
+        );
+        let Some(&latest) = ages.first() else { return false };
+        let shares: f32 = seconds()
+            .map(|(failed, good)| failed / (failed + good).max(1.0))
+            .sum();
+        // Visitors may come in waves, between which an uptime check succeeds. The next wave is then due after the same pause.
+        let pause = ages
+            .windows(2)
+            .map(|pair: &[usize]| pair[1] - pair[0])
+            .max()
+            .unwrap_or(0);
+        let is_in_waves =
+            pause >= RECOVERY && seconds().map(|(failed, good)| failed - good).sum::<f32>() > 0.0;
+        (shares > WINDOW as f32 / 2.0 && latest < RECOVERY) || (is_in_waves && latest <= pause)
     }
 }
 
@@ -293,6 +317,12 @@ mod tests {
         assert_eq!(reported(&"eeees ".repeat(200), None), [(7, 199)]);
         assert_eq!(reported(&"e e e e s ".repeat(40), None), [(7, 199)]);
         assert_eq!(reported(&"wwwws ".repeat(99), Some(Silent)), [(6, 101)]);
+    }
+
+    #[test]
+    fn an_uptime_check_does_not_hide_waves_of_failures() {
+        assert_eq!(reported(&"seeeeeeeeeeee s s s ".repeat(50), None), [(5, 199)]);
+        assert_eq!(reported(&"see s s s ".repeat(50), None), []);
     }
 
     #[test]
