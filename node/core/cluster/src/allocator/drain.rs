@@ -58,6 +58,19 @@ fn is_known_to_traefik(state: &State, task: &Task) -> bool {
     task.status.state == TaskState::Running && service.is_some_and(|it| traefik::polls(&it.spec.labels))
 }
 
+/// Whether the task's service is removed, and another has one of its rules for Traefik, as after a rename.
+fn has_heir_in_traefik(state: &State, task: &Task) -> bool {
+    let labels = &task.service.labels;
+    let is_heir = |other: &BTreeMap<String, String>| {
+        traefik::polls(other)
+            && traefik::rules(labels).any(|own| traefik::rules(other).any(|rule| rule == own))
+    };
+    task.status.state == TaskState::Running
+        && state.service(&task.service_id).is_none()
+        && traefik::polls(labels)
+        && state.services().iter().any(|other| is_heir(&other.spec.labels))
+}
+
 /// Lets tasks be stopped whose end every node has acknowledged. Answers when the next waits in vain.
 pub(crate) fn drain(draft: &mut Draft<'_>, memory: &Memory) -> Option<Time> {
     let acknowledged = memory.acknowledgements.lowest().unwrap_or(u64::MAX);
@@ -75,7 +88,11 @@ pub(crate) fn drain(draft: &mut Draft<'_>, memory: &Memory) -> Option<Time> {
         let has_substitute = *served.or_insert_with(|| is_served(draft.state(), &task));
         let is_urgent = may_have_successor(&task) && !has_substitute;
         let forgotten_at = task.meta.changed.after(traefik::REFRESH_TIME);
-        if has_substitute && draft.now < forgotten_at && is_known_to_traefik(draft.state(), &task) {
+        let lingers = || {
+            (has_substitute && is_known_to_traefik(draft.state(), &task))
+                || has_heir_in_traefik(draft.state(), &task)
+        };
+        if draft.now < forgotten_at && lingers() {
             wake_at = earliest(wake_at, Some(forgotten_at));
             continue;
         }
@@ -261,6 +278,30 @@ mod tests {
                 (!is_kept, true),
                 "{enable} {is_served}"
             );
+        }
+    }
+
+    #[test]
+    fn a_renamed_services_task_outlasts_traefiks_next_poll() {
+        let labels =
+            |rule: &str| BTreeMap::from([("traefik.http.routers.a.rule".to_owned(), rule.to_owned())]);
+        for (rule, is_kept) in [("own", true), ("other", false)] {
+            let (mut state, memory) = world(Some(Duration::ZERO));
+            let mut heir = shoal_raft_objects::Service {
+                id: "app".into(),
+                ..Default::default()
+            };
+            (heir.spec.name, heir.spec.labels) = ("app".into(), labels(rule));
+            let mut task = Task::clone(state.task(&"t".into()).unwrap());
+            task.service.labels = labels("own");
+            let (touched, object) = (task.meta.touched, task.into());
+            let proposal = Proposal {
+                writes: vec![Write::Create(heir.into()), Write::Update { object, touched }],
+                ..Default::default()
+            };
+            assert!(matches!(state.apply(3, &proposal), Outcome::Applied(_)));
+            assert_eq!(after(&state, &memory, 19 * SECOND).is_none(), is_kept, "{rule}");
+            assert!(after(&state, &memory, 20 * SECOND).is_some());
         }
     }
 

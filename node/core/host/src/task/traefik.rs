@@ -27,6 +27,15 @@ pub fn has_http_route(labels: &BTreeMap<String, String>) -> bool {
     has_route(labels) && labels.keys().any(is_http)
 }
 
+/// The rules of its routers, such as ``Host(`shop.example`)``.
+pub fn rules(labels: &BTreeMap<String, String>) -> impl Iterator<Item = &String> {
+    let is_rule = |key: &str| key.starts_with("traefik.") && key.ends_with(".rule");
+    labels
+        .iter()
+        .filter(move |(key, _)| is_rule(&key.to_ascii_lowercase()))
+        .map(|(_, rule)| rule)
+}
+
 /// Whether Traefik's Swarm provider sends visitors to a service with these labels. Beside a route of the ingress they are leftovers.
 pub fn polls(service_labels: &BTreeMap<String, String>) -> bool {
     has_route(service_labels) && !has_http_routes(service_labels)
