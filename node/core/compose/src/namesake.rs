@@ -129,7 +129,14 @@ fn hosts(specs: &[&ServiceSpec]) -> BTreeSet<String> {
 
 /// Without the registry, the owner and the version, which differ in a mirror or a fork.
 fn image(spec: &ServiceSpec) -> &str {
-    let full = spec.labels.get(IMAGE_LABEL).map_or("", String::as_str);
+    short_name(spec.labels.get(IMAGE_LABEL).map_or("", String::as_str))
+}
+
+pub(crate) fn is_database_image(image: &str) -> bool {
+    DATABASES.contains(&short_name(image))
+}
+
+fn short_name(full: &str) -> &str {
     let last = full.rsplit('/').next().unwrap_or_default();
     last.split([':', '@']).next().unwrap_or_default()
 }

@@ -3,6 +3,7 @@
 use super::Project;
 use super::run_options::Options;
 use crate::names::listed;
+use crate::namesake;
 use crate::reader::Entry;
 use shoal_api_types::labels::PRIVATE_PORTS;
 use shoal_api_types::swarm::{EndpointSpec, PortConfig, ServiceSpec};
@@ -35,7 +36,7 @@ pub(super) fn translate(
     let given = read(project, service);
     // The daemon's validation refuses a label that cannot be read.
     if let Ok(mut targets) = private::targets(spec.labels.get(PRIVATE_PORTS)) {
-        targets.extend(databases(&given));
+        targets.extend(databases(service, &given));
         if !targets.is_empty() {
             spec.labels.insert(PRIVATE_PORTS.into(), private::label(&targets));
         }
@@ -71,7 +72,7 @@ pub(super) fn add_notes(project: &Project<'_>, services: &[(&str, Entry<'_>)]) {
         if ports.iter().any(leaves_mesh) {
             bound.push(*key);
         }
-        for target in databases(&ports) {
+        for target in databases(service, &ports) {
             closed.push(format!("{target} of {key}"));
             let mut own = ports.iter().map(|port| &port.config);
             let numbered = own.find(|port| port.target_port == target && port.published_port != 0);
@@ -95,14 +96,17 @@ pub(super) fn add_notes(project: &Project<'_>, services: &[(&str, Entry<'_>)]) {
 }
 
 /// The container's database ports that are published without an address, unless another entry opens them on purpose.
-fn databases(ports: &[Port]) -> BTreeSet<u16> {
+fn databases(service: &Entry<'_>, ports: &[Port]) -> BTreeSet<u16> {
+    let is_database = service.value["image"]
+        .as_str()
+        .is_some_and(namesake::is_database_image);
     let targets = |matches: fn(Option<IpAddr>) -> bool| {
         let found = ports.iter().filter(|port| matches(port.address));
         BTreeSet::from_iter(found.map(|port| port.config.target_port))
     };
     let opened = targets(|address| address.is_some_and(|address| !private::is_private(address)));
     let mut plain = targets(|address| address.is_none());
-    plain.retain(|target| private::DATABASES.contains(target) && !opened.contains(target));
+    plain.retain(|target| (is_database || private::DATABASES.contains(target)) && !opened.contains(target));
     plain
 }
 

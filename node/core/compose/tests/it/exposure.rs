@@ -34,6 +34,8 @@ fn a_databases_port_without_an_address_is_private() {
     let own =
         stack("db: {image: any, ports: [{target: 5432}, {target: 81}], x-shoal: {publish: {private: [81]}}}");
     assert_eq!(own.services[0].spec.labels[LABEL], "81,5432");
+    let moved = stack("db: {image: 'postgres:18', ports: [{target: 5444, published: 5444}]}");
+    assert_eq!(moved.services[0].spec.labels[LABEL], "5444");
 }
 
 #[test]
