@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 const NOT_INHERITED: &str = "attach build command container_name deploy develop expose gpus healthcheck hostname labels \
                              mem_reservation ports post_start pre_start pre_stop restart scale stdin_open tty x-shoal";
 /// Keys that suit only the service's own image.
-const OF_IMAGE: &str = "entrypoint user working_dir";
+const OF_IMAGE: &str = "cap_drop entrypoint user working_dir";
 const COMPLETED: &str = "service_completed_successfully";
 
 /// The key of the job for the step `index` of `service`.
