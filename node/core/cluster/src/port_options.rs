@@ -91,7 +91,7 @@ pub fn named<'p>(
 pub(crate) fn private(service: &Service, ports: &[PortConfig]) -> Vec<(String, u16)> {
     let is_private = |port: &&PortConfig| {
         let previous = service.previous_spec.iter();
-        let previous = previous.filter(|_| !service.endpoint.ports.contains(port));
+        let previous = previous.filter(|_| !is_requested(&service.spec, port));
         let mut labels = previous.map(|spec| &spec.labels).chain([&service.spec.labels]);
         labels.any(|labels| {
             private::targets(labels.get(PRIVATE_PORTS)).is_ok_and(|all| all.contains(&port.target_port))
@@ -99,6 +99,19 @@ pub(crate) fn private(service: &Service, ports: &[PortConfig]) -> Vec<(String, u
     };
     let key = |port: &PortConfig| (protocol(&port.protocol).to_owned(), port.published_port);
     ports.iter().filter(is_private).map(key).collect()
+}
+
+/// The service's endpoint follows its spec only in a later step, so it may still have a port that the spec has dropped.
+fn is_requested(spec: &ServiceSpec, port: &PortConfig) -> bool {
+    let key = |it: &PortConfig| {
+        (
+            it.target_port,
+            it.publish_mode == "host",
+            protocol(&it.protocol).to_owned(),
+        )
+    };
+    let mut requested = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
+    requested.any(|it| key(it) == key(port) && [0, port.published_port].contains(&it.published_port))
 }
 
 /// Whether a task that was created with the labels `own` cannot follow `wanted`. A port in host mode belongs to its container.
@@ -188,8 +201,9 @@ mod tests {
         let mut service = Service::default();
         service.spec.labels = labels(PRIVATE_PORTS, "5432");
         service.previous_spec = Some(std::mem::take(&mut service.spec));
-        assert_eq!(private(&service, &ports), [("tcp".into(), 15432)]);
         service.endpoint.ports = ports.to_vec();
+        assert_eq!(private(&service, &ports), [("tcp".into(), 15432)]);
+        service.spec = published(&[]);
         assert_eq!(private(&service, &ports), []);
     }
 
