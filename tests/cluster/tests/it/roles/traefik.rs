@@ -135,13 +135,14 @@ fn a_deploy_behind_the_manuals_traefik_fails_no_request() {
         run_ok(&mut proxy.inside(host.shoal_command(&[]), line));
     }
 
-    let visit = || {
+    let visit_at = |host: &Host| {
         let resolve = format!("shop.example.com:443:{}", host.address);
         let line = format!("-ksSf -m5 --noproxy * --resolve {resolve} https://shop.example.com/");
         let output = run(host.command("curl").args(words(&line)));
         let text = [output.stdout, output.stderr].concat();
         String::from_utf8_lossy(&text).trim().to_owned()
     };
+    let visit = || visit_at(host);
     let shop = Project::new(host, "shop", files[1]);
     fs::write(shop.dir.join("Dockerfile"), SHOP_IMAGE).unwrap();
     shop.expect(DEPLOY, 0, &[]);
@@ -164,4 +165,21 @@ fn a_deploy_behind_the_manuals_traefik_fails_no_request() {
     assert_eq!(pages, [""; 0], "requests failed during the deploy");
     assert_eq!([(); 6].map(|()| visit()), ["two"; 6]);
     assert_eq!(first, "one", "the first deploy ended before Traefik served it");
+
+    // Without a manager, Traefik keeps its list with the task of a node that has died.
+    shop.edit(
+        "compose.yaml",
+        "    deploy:\n",
+        "    deploy:\n      replicas: 2\n",
+    );
+    shop.expect(DEPLOY, 0, &[]);
+    assert_ne!(c.hosts[1].docker_ok(&words("ps -q -f name=shop_web")), "");
+    c.hosts[0].stop();
+    c.hosts[1].crash();
+    let pages = [(); 10].map(|()| visit_at(&c.hosts[0]));
+    // Traefik may have had an idle connection to it.
+    assert!(
+        pages.iter().filter(|page| *page != "two").count() <= 1,
+        "{pages:?}"
+    );
 }
