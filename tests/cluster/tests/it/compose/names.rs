@@ -99,7 +99,7 @@ fn a_name_never_means_another_stack_while_its_service_does_not_exist() {
     let idle = (0..60).map(|number| format!("  idle{number}: {{<<: *server, deploy: {{replicas: 0}}}}\n"));
     let services = format!(
         "  app: {{<<: *server, networks: [default, common], \
-           command: 'sh -c \"until wget -qO- -T1 http://redis/; do sleep 0.1; done 2>&-; exec sleep 999\"'}}\n\
+           command: 'sh -c \"until timeout 1 wget -qO- http://redis/; do sleep 0.1; done 2>/dev/null; exec sleep 999\"'}}\n\
          {}  redis: *server",
         String::from_iter(idle)
     );

@@ -207,6 +207,6 @@ fn a_service_stops_while_its_pre_start_step_has_its_data() {
         });
         assert!(seen.contains(&(true, overlaps)), "{change}: {seen:?}");
         assert!(overlaps || !seen.contains(&(true, true)), "{change}");
-        assert_eq!(running(&world), 1, "{change}");
+        assert_eq!(world.running(&world.service("db").unwrap().id), 1, "{change}");
     }
 }
