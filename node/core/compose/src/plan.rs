@@ -62,6 +62,15 @@ pub fn plan_before_handover<'a>(
     make(stack, cluster, tasks, prune, true)
 }
 
+/// A `pre_start` step is a part of its service, so it leaves with its lines in the file.
+fn is_step_of(job: &api::Service, stack: &Stack) -> bool {
+    let owner = job.spec.labels.get(shoal_api_types::labels::PRE_START);
+    stack
+        .services
+        .iter()
+        .any(|service| owner == Some(&service.spec.name))
+}
+
 fn make<'a>(
     stack: &'a Stack,
     cluster: &'a Cluster,
@@ -127,7 +136,7 @@ fn make<'a>(
                     .handovers
                     .iter()
                     .any(|it| matches!(it, Handover::Port { from, .. } if from == name)) => {}
-            false if prune => plan.pruned.push(deployed),
+            false if prune || is_step_of(deployed, stack) => plan.pruned.push(deployed),
             false => plan
                 .findings
                 .notes

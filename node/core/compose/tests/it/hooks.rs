@@ -98,3 +98,20 @@ fn a_changed_hook_restarts_the_service_and_the_plan_hides_its_password() {
     let changes = Vec::from_iter(step.changes.iter().map(ToString::to_string));
     assert_eq!(changes, ["post_start[0].Env.DB_PASS: (hidden) -> (hidden)"]);
 }
+
+#[test]
+fn a_step_that_leaves_the_file_needs_no_prune() {
+    let mut cluster = cluster();
+    deploy(
+        &mut cluster,
+        "web: {image: i, pre_start: [{command: [migrate]}]}",
+        2,
+    );
+    for (file, pruned) in [("web: {image: i}", 1), ("other: {image: i}", 0)] {
+        assert_eq!(
+            plan(&stack(file), &cluster, &[], false).pruned.len(),
+            pruned,
+            "{file}"
+        );
+    }
+}
