@@ -5,7 +5,7 @@ use super::{all, evacuate, includes_replica};
 use crate::data::{Member, Site};
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::orchestrator::restart;
+use crate::orchestrator::{replica_tasks, restart};
 use crate::scheduler;
 use crate::task::{self, is_assigned, is_wanted, occupies};
 use crate::volumes::{Affinity, pins};
@@ -69,6 +69,9 @@ pub fn plan_drain(
             }
             next.node_networks.clone_from(&member.next.node_networks);
             next.status.state = target.map_or(TaskState::Pending, |_| TaskState::Assigned);
+            // A drain that has begun has a successor already, whose constraints the scheduler would apply to both.
+            let waiting = replica_tasks(state, &next).filter(|task| is_wanted(task) && !is_assigned(task));
+            waiting.for_each(|task| draft.delete_task(task));
             let id = next.id.clone();
             draft.create_task(next);
             id
