@@ -173,10 +173,12 @@ fn a_deploy_behind_the_manuals_traefik_fails_no_request() {
         "    deploy:\n      replicas: 2\n",
     );
     shop.expect(DEPLOY, 0, &[]);
-    assert_ne!(c.hosts[1].docker_ok(&words("ps -q -f name=shop_web")), "");
+    let runs = |host: &Host, name: &str| !host.docker_ok(&["ps", "-qf", &format!("name={name}")]).is_empty();
+    assert!(c.hosts.iter().all(|host| runs(host, "shop_web")));
+    let own = usize::from(runs(&c.hosts[1], "proxy_traefik"));
     c.hosts[0].stop();
-    c.hosts[1].crash();
-    let pages = [(); 10].map(|()| visit_at(&c.hosts[0]));
+    c.hosts[1 - own].crash();
+    let pages = [(); 10].map(|()| visit_at(&c.hosts[own]));
     // Traefik may have had an idle connection to it.
     assert!(
         pages.iter().filter(|page| *page != "two").count() <= 1,
