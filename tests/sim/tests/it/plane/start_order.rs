@@ -181,7 +181,7 @@ fn a_failed_dependency_is_explained_with_both_ways_out() {
 
 #[test]
 fn a_service_stops_while_its_pre_start_step_has_its_data() {
-    let data = "volume=data shoal.volumes.group=db";
+    let data = "volume=data affinity=strict shoal.volumes.group=db";
     for (change, shared, overlaps) in [
         ("image=once:5; update db env=A=1", "", false),
         ("image=crash:5; update db env=A=1", "", false),
@@ -193,6 +193,7 @@ fn a_service_stops_while_its_pre_start_step_has_its_data() {
         ),
     ] {
         let mut world = World::new(1, 3);
+        world.add_disks();
         play(
             &mut world,
             &format!(
